@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_decide::databases::AlertKind;
-use pointsman_decide::{Daemon, EvenIf, Order, OrderKind, Restored, Setup};
+use pointsman_decide::{Daemon, EvenIf, Event, Order, OrderKind, Restored, Setup};
 use pointsman_sim::World;
 use pointsman_store_protocol::{LeaderWrite, SharedEvent};
 use pointsman_sys as sys;
 use pointsman_workflow::{
-    Call, DatabaseRole, LOST_TRANSACTIONS, Op, OrderVerb, Outcome, PROMOTION, Subject,
+    Call, DatabaseRole, LOST_TRANSACTIONS, Op, OrderVerb, Outcome, PROMOTION, RetryAdvice, Subject,
 };
 
 /// Two daemons that share a store, which accepts every write immediately.
@@ -24,7 +24,11 @@ struct Sites {
     world: World,
     now: Now,
     calls: Vec<Call>,
+    /// The messages that the channel has accepted, and those that were given up.
     messages: Vec<String>,
+    abandoned: Vec<String>,
+    /// While set, the channel refuses every message with this advice.
+    refusal: Option<RetryAdvice>,
 }
 
 impl Sites {
@@ -71,6 +75,8 @@ impl Sites {
             now,
             calls: Vec::new(),
             messages: Vec::new(),
+            abandoned: Vec::new(),
+            refusal: None,
         };
         sites.lead(0, 1);
         sites
@@ -136,8 +142,19 @@ impl Sites {
         let deferred_effects = daemon.deferred_effects(now);
         for notice in deferred_effects.notices {
             let Op::Notify(op) = &notice.op else { continue };
+            if let Some(retry) = self.refusal {
+                daemon.notice_ended(&notice, &Outcome::not_applied("it answers 429", retry), now);
+                continue;
+            }
+
             self.messages.push(op.message.clone());
             daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
+        }
+
+        for event in deferred_effects.events {
+            if let Event::NoticeAbandoned { text, .. } = event {
+                self.abandoned.extend(text);
+            }
         }
 
         if deferred_effects.write.is_some() {
@@ -320,5 +337,65 @@ fn a_return_starts_nothing_while_role_changes_are_disarmed() {
             .describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono)
             .0,
         "ran"
+    );
+}
+
+/// An execution has asked and is over, and the channel has refused its last message 60 times.
+fn with_refused_end() -> Sites {
+    let mut sites = Sites::new("returns");
+    sites.run("wss", 5);
+    sites.move_to_ams();
+    sites.run("fws", 20);
+    assert_eq!(sites.sent("Rebuild fra from ams?"), 1);
+
+    sites.refusal = Some(RetryAdvice::After(Duration::from_secs(1)));
+    sites.messages.clear();
+    let what = OrderKind::Steer {
+        of: Subject::Execution(sites.daemons[0].execution("rejoin", sites.now).unwrap().id),
+        verb: OrderVerb::Cancel,
+        question: None,
+        even_if: EvenIf::default(),
+    };
+    let order = Order {
+        owner: "alice".to_owned(),
+        reason: "test".to_owned(),
+        what,
+    };
+    sites.daemons[0].order(order, sites.now).unwrap();
+    sites.run("fws", 60);
+    sites
+}
+
+#[test]
+fn the_next_leader_delivers_the_last_message_that_a_channel_has_refused_for_hours() {
+    let mut sites = with_refused_end();
+    sites.now = sites.now.after(Duration::from_secs(23 * 3600));
+    sites.lead(1, 2);
+    sites.run("fws", 60);
+
+    sites.refusal = None;
+    sites.run("fws", 5);
+    assert_eq!(sites.sent("cancelled"), 1, "{:#?}", sites.messages);
+    assert_eq!(sites.abandoned, [""; 0]);
+}
+
+#[test]
+fn the_last_message_is_given_up_a_day_after_the_execution_whichever_site_leads() {
+    let mut sites = with_refused_end();
+    sites.now = sites.now.after(Duration::from_secs(24 * 3600));
+    sites.lead(1, 2);
+    sites.run("fws", 10);
+
+    // The site that has given up reports that, although it no longer leads.
+    sites.lead(0, 3);
+    sites.refusal = None;
+    sites.run("fws", 5);
+    let is_logged = sites.abandoned.iter().any(|it| it.contains("cancelled"));
+    assert!(is_logged, "{:#?}", sites.abandoned);
+    assert_eq!(
+        (sites.sent("cancelled"), sites.sent("You have missed")),
+        (0, 1),
+        "{:#?}",
+        sites.messages
     );
 }

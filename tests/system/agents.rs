@@ -506,6 +506,7 @@ async fn notify_sends_a_deduplication_key() {
             incident: None,
             resolves: Vec::new(),
             opens: None,
+            occurrence: None,
         })
     };
 
@@ -516,6 +517,17 @@ async fn notify_sends_a_deduplication_key() {
     assert_eq!(body["text"], "eu-west is \"out\"");
     assert_eq!(body["dedup_key"], "petstore-failover-7/prescale");
     assert_eq!(headers["idempotency-key"], "petstore-failover-7/prescale");
+
+    let mut again = secret.clone();
+    if let Op::Notify(op) = &mut again {
+        op.occurrence = Some("2".to_owned());
+    }
+    is_applied(&apply(again).await, "`ops` was notified");
+    let (_, _, headers, body) = seen.lock().unwrap()[1].clone();
+    let body: serde_json::Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(body["dedup_key"], "petstore-failover-7/prescale");
+    assert_eq!(headers["idempotency-key"], "petstore-failover-7/prescale/2");
+
     is_not_applied(
         &apply(op(Text::Plain(server.url("/none")))).await,
         RetryAdvice::Never,
@@ -543,6 +555,7 @@ async fn chats_and_pagers_get_their_own_format() {
             incident: None,
             resolves: Vec::new(),
             opens: None,
+            occurrence: None,
         })
     };
 
@@ -681,6 +694,7 @@ class Handler(Debugging):
             incident: None,
             resolves: Vec::new(),
             opens: None,
+            occurrence: None,
         })
     };
 

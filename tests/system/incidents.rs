@@ -76,6 +76,21 @@ fn a_failing_channel_is_shown_and_only_the_test_command_sends_a_message() {
 }
 
 #[test]
+fn a_failover_whose_notify_stage_has_failed_is_still_reported() {
+    let site = started(
+        "channels: {good: {webhook: 'http://<us>/told'}, typo: {webhook: 'http://<us>/tlod'}}",
+        "tell: {agent: notify, on_failure: continue, spec: {channel: typo, message: moving}}",
+    );
+
+    site.fail("eu");
+    let execution = site.daemon.until_execution(State::SucceededWithExceptions);
+    until("the last message", PATIENCE, || {
+        let told = site.target("us").told();
+        told.iter().any(|it| it["execution"] == execution.id.0)
+    });
+}
+
+#[test]
 fn a_test_message_resolves_its_incident_at_pagerduty() {
     let site = started(
         "channels: {pager: {pagerduty: {key: k, url: 'http://<us>/told'}}}",

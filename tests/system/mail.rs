@@ -115,6 +115,7 @@ impl MailServer {
             incident: None,
             resolves: Vec::new(),
             opens: None,
+            occurrence: None,
         };
         let call = Call {
             execution: ExecutionId("failover-7".to_owned()),

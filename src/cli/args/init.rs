@@ -61,8 +61,8 @@ pub struct InitArguments {
     /// The resolver for the daemon and `doctor`; by default those of the system.
     #[arg(long, value_name = "IP[:PORT]", value_parser = resolver)]
     pub resolver: Option<SocketAddr>,
-    /// Where notifications go: the URL of a webhook, such as Slack's, or an integration key of
-    /// PagerDuty.
+    /// Where notifications go: the URL of a webhook, such as that of Slack or Teams, or an
+    /// integration key of PagerDuty.
     #[arg(long, value_name = "URL|KEY")]
     pub channel: Option<ChannelAnswer>,
     /// Where the console and the metrics are served, without a login; by default

@@ -357,3 +357,34 @@ fn etcd_forms_a_cluster_from_the_printed_settings() {
         run(scratch.path(), &list).out.matches(", started,").count() == 3
     });
 }
+
+#[test]
+fn a_webhook_of_teams_gets_the_body_of_the_example() {
+    let body_in = |text: &str| {
+        let config: serde_json::Value = serde_yaml::from_str(text).unwrap();
+        let channel = config["channels"].as_object().unwrap().values().next();
+        channel.unwrap()["webhook"]["body"].clone()
+    };
+    let card = body_in(include_str!(
+        "../../../config/channels/microsoft-teams.yaml"
+    ));
+
+    // `init` and `check` do not contact the channel.
+    for (host, is_teams) in [
+        ("a.b.environment.api.powerplatform.com:443", true),
+        ("prod-1.westeurope.logic.azure.com", true),
+        ("example.webhook.office.com", true),
+        ("logic.azure.com.example.com", false),
+    ] {
+        let scratch = Scratch::new("init");
+        let at = scratch.path();
+        succeed(
+            at,
+            &format!("pointsman init website {COMMON} {ONE} --channel https://{host}/x"),
+        );
+        succeed(at, "pointsman -c pointsman.yaml check --secrets");
+
+        let body = body_in(&succeed(at, "cat pointsman.yaml").out);
+        assert_eq!(body == card, is_teams, "{host}: {body}");
+    }
+}

@@ -24,6 +24,7 @@ fn notify_op(name: &str, channel: &Channel, message: String) -> Op {
         incident: None,
         resolves: Vec::new(),
         opens: None,
+        occurrence: None,
     })
 }
 

@@ -450,6 +450,26 @@ pub(super) fn log(event: &Event) {
         Event::Sites { description, .. } => {
             warn!(target: LOG_TARGET, event = kind, "{}", single_line(description));
         }
+        Event::NoticeAbandoned {
+            channel,
+            execution,
+            about,
+            reason,
+            text,
+        } => {
+            let lost = match channel.as_ref().zip(text.as_ref()) {
+                Some((channel, text)) => format!("`{channel}` has not got: {}", single_line(text)),
+                None => format!("The trace of {execution} is lost"),
+            };
+            error!(
+                target: LOG_TARGET,
+                event = kind,
+                channel,
+                %execution,
+                %about,
+                "a notification is given up, because {reason}. {lost}"
+            );
+        }
         Event::Store { healthy: true, .. } => {
             info!(target: LOG_TARGET, event = kind, "the store accepts writes again");
         }

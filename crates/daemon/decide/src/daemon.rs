@@ -233,7 +233,7 @@ pub struct Daemon {
 
 impl Daemon {
     /// Queues the events and notifications of a part, for the next call of `deferred_effects`.
-    fn emit(&mut self, outputs: impl IntoIterator<Item = impl Into<Output>>) {
+    pub(crate) fn emit(&mut self, outputs: impl IntoIterator<Item = impl Into<Output>>) {
         for output in outputs {
             match output.into() {
                 Output::Event(event) => self.events.push(event),

@@ -338,6 +338,19 @@ pub enum Event {
         #[serde(rename = "words")]
         description: String,
     },
+    /// A notification is not tried any more, although it was not delivered. This is not journaled.
+    NoticeAbandoned {
+        /// The channel that lacks it; `None` for the collector of traces.
+        channel: Option<String>,
+        /// The execution or the incident.
+        execution: String,
+        /// The subject of the message, such as `over` or `resolved`.
+        about: String,
+        /// Why it was given up.
+        reason: String,
+        /// The message; `None` for a trace.
+        text: Option<String>,
+    },
     /// The store has begun to fail, or works again.
     Store {
         /// Writes succeed.
@@ -455,6 +468,7 @@ impl Event {
             | Self::Spill { .. }
             | Self::Database { .. }
             | Self::Sites { .. }
+            | Self::NoticeAbandoned { .. }
             | Self::UpdateConflicts { .. }
             | Self::WildcardHidden { .. } => Vec::new(),
             _ => vec![self.clone()],
@@ -505,6 +519,7 @@ impl Event {
                 SitesEvent::Revoked => "api.revoked",
                 SitesEvent::Reinstated => "api.reinstated",
             },
+            Self::NoticeAbandoned { .. } => "notice.abandoned",
             Self::Store { .. } => "store",
         }
     }

@@ -301,7 +301,7 @@ impl Incidents {
 
             notices.push(Notice {
                 recipients,
-                keeper: Some(keeper),
+                keeper,
                 ..Notice::new(&incident, &state, &message.text, is_resolved)
             });
         }
@@ -402,7 +402,7 @@ impl Incidents {
         let Message { state, text } = &opening.message;
         Some(Notice {
             recipients: first.recipients(),
-            keeper: Some(keeper),
+            keeper,
             lasts: true,
             ..Notice::new(&opening.incident, state, text, false)
         })

@@ -4,45 +4,44 @@
 //! ```text
 //!  a stage begins to wait ─► pending ─► sent ──accepted──► stored: never sent again
 //!                              ▲        │
-//!                              └─ later ┘ not accepted
+//!                              └─ later ┘ not accepted ──after a day──► given up, and reported
 //! ```
 //! Each channel is served on its own, so that one that hangs delays no other.
 
+mod announcements;
 mod audience;
 mod channels;
 mod deliver;
 pub(crate) mod disarmed;
 mod execution_texts;
 pub(crate) mod outages;
+mod outcomes;
+mod questions;
 mod queue;
 pub(crate) mod site_blockers;
 pub(crate) mod store_recovery;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman_base::Mono;
+use pointsman_base::{Mono, Timestamp};
 use pointsman_config::Config;
-use pointsman_routing::Setup;
 use pointsman_workflow::{ExecutionId, RetryJitter, RetryPolicy};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
+use self::announcements::Announcement;
 pub(crate) use self::audience::channels_for;
 use self::channels::ChannelHealth;
 pub use self::channels::ChannelTest;
-use crate::events::notice::{Keeper, Notice};
-use crate::storage::Storage;
+use crate::events::Event;
 use crate::view::SiteFault;
 use crate::view::reported::ReportedFacts;
 
 /// Prefix of the state keys that hold which messages were sent; the execution follows.
 const KEY: &str = "told/";
-/// Prefix of the state keys that hold announcements until every channel has accepted them; the
-/// incident follows.
-const ANNOUNCED: &str = "announcement/";
-/// The same in a site's own store, for the announcements that it sends without a leader.
-const ANNOUNCED_BY_SITE: &str = "site-announcement/";
 /// Subject of the last message about an execution: it is over.
 const OVER: &str = "over";
 /// Separates the stage from the identity of a question in its subject.
@@ -53,8 +52,7 @@ const TRACE: &str = "trace";
 const COLLECTOR: &str = "";
 /// The longest that a channel may take to accept a message.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a message is sent again, and after how long. A question, or a condition that lasts, is
-/// sent again for as long as it is open, whatever `max_attempts` says.
+/// The waits between the attempts of a message. `max_attempts` limits only traces.
 const RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 20,
     initial_interval: Duration::from_secs(1),
@@ -73,44 +71,46 @@ type Which = (String, String, String);
 pub(crate) struct Notices {
     delivered: BTreeMap<String, SentNotice>,
     pending: BTreeMap<Which, Pending>,
-    /// Messages that are not about an execution, such as a blocked trigger. The key is the subject
-    /// and its state. The value is the text, and whether the incident is resolved.
-    messages: BTreeMap<(String, String), (String, bool)>,
+    /// The messages about executions that this process has given up. Another process tries them
+    /// once more, because nothing is stored about them.
+    given_up: BTreeSet<Which>,
+    /// The events about given-up messages that the daemon has not taken yet.
+    events: Vec<Event>,
+    /// Messages that are not about an execution, such as a blocked trigger, by their incident.
+    messages: BTreeMap<String, Announcement>,
     /// Those of them that the leader has stored.
     announced: BTreeSet<String>,
     /// Those of them that this site has stored for itself.
     announced_by_site: BTreeSet<String>,
-    /// Those of them that are about a condition whose end will replace them.
-    lasting: BTreeSet<String>,
+    /// Those of them that were posted since the daemon has last supplied the time.
+    undated: BTreeSet<String>,
     /// Executions or messages have changed since the pending notifications were last computed.
     pub(super) stale: bool,
     pub(super) channels: ChannelHealth,
-    /// The channels for those of the messages that do not go to the general ones, by subject.
-    audiences: BTreeMap<String, BTreeSet<String>>,
     /// By channel.
     paces: BTreeMap<String, queue::Pace>,
 }
 
-/// A stored message about something other than an execution.
-#[derive(Serialize, Deserialize)]
-struct Announcement {
-    state: String,
-    message: String,
+/// What a message says, whichever channel gets it.
+#[derive(Clone, Debug, Default)]
+struct Content {
+    text: String,
+    /// The incident is resolved.
     settled: bool,
-    /// `None` for the general channels.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    channels: Option<BTreeSet<String>>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    lasts: bool,
+    /// When the reported event has happened. `None` for a question or a condition that lasts,
+    /// which is tried for as long as it is open.
+    happened: Option<Timestamp>,
+    /// See [`NotifyOp::occurrence`](pointsman_workflow::NotifyOp::occurrence).
+    occurrence: Option<String>,
 }
 
 /// A message that a channel has not accepted yet.
 #[derive(Debug, Default)]
 struct Pending {
-    text: String,
-    /// The incident is resolved.
-    settled: bool,
+    content: Content,
     attempts: u32,
+    /// When the last attempt began.
+    tried_at: Option<Mono>,
     until: Mono,
     under_way: bool,
     /// For a success that people need not read in full: its move, by which it is merged with
@@ -137,56 +137,40 @@ impl Notices {
             ..Self::default()
         };
 
-        for (key, value) in state {
-            let (incident, stored) = if let Some(incident) = key.strip_prefix(ANNOUNCED) {
-                (incident, &mut notices.announced)
-            } else if let Some(incident) = key.strip_prefix(ANNOUNCED_BY_SITE) {
-                (incident, &mut notices.announced_by_site)
-            } else {
-                continue;
-            };
-
-            if let Ok(announcement) = Announcement::deserialize(value) {
-                stored.insert(incident.to_owned());
-                notices.queue_message(incident, announcement);
-            }
-        }
+        notices.read_announcements(state);
         notices
     }
 
     /// Continues from the last leader's messages. Those that only this site knows of are kept.
     pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
         let before = std::mem::replace(self, Self::new(state));
-        let own = before
-            .messages
-            .into_iter()
-            .filter(|((about, _), _)| !before.announced.contains(about));
-        self.messages.extend(own);
-        let is_own = |about: &str| is_own_message(&self.messages, &self.announced, about);
-        let notified: Vec<_> = before
-            .delivered
-            .into_iter()
-            .filter(|(about, _)| is_own(about))
-            .collect();
-        self.pending = before
-            .pending
-            .into_iter()
-            .filter(|((about, ..), _)| is_own(about))
-            .collect();
-        self.delivered.extend(notified);
-        self.channels = before.channels;
+
+        for (incident, message) in before.messages {
+            if before.announced.contains(&incident) {
+                continue;
+            }
+
+            if before.undated.contains(&incident) {
+                self.undated.insert(incident.clone());
+                self.messages.insert(incident, message);
+            } else {
+                self.keep_newer(incident, message);
+            }
+        }
+
+        self.pending = before.pending;
+        self.pending.retain(|(about, ..), _| {
+            self.messages.contains_key(about) && !self.announced.contains(about)
+        });
         self.announced_by_site = before.announced_by_site;
-        for about in before.lasting {
-            if is_own_message(&self.messages, &self.announced, &about) {
-                self.lasting.insert(about);
-            }
-        }
-        for (about, channels) in before.audiences {
-            if is_own_message(&self.messages, &self.announced, &about) {
-                self.audiences.insert(about, channels);
-            }
-        }
+        self.channels = before.channels;
+        self.events = before.events;
         self.paces = before.paces;
+    }
+
+    /// The events about the messages that were given up since the last call.
+    pub(super) fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
     }
 
     /// Whether a message about an execution was sent, or is being sent.
@@ -203,94 +187,6 @@ impl Notices {
             .take_while(move |((of, ..), _)| of == execution)
     }
 
-    /// Queues a notice for its channels.
-    pub(super) fn post(&mut self, setup: &Setup, storage: &mut Storage, notice: Notice) {
-        let incident = &notice.incident;
-        let announcement = Announcement {
-            state: notice.state,
-            message: notice.message,
-            settled: notice.is_settled,
-            channels: channels_for(setup, &notice.recipients),
-            lasts: notice.lasts,
-        };
-
-        self.forget_message(storage, incident);
-        self.stale = true;
-
-        let has_no_channel = match &announcement.channels {
-            Some(channels) => channels.is_empty(),
-            None => setup.config.channels.is_empty(),
-        };
-        if has_no_channel {
-            return;
-        }
-
-        match notice.keeper {
-            Some(Keeper::Leader) => {
-                self.announced.insert(incident.clone());
-                storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
-            }
-            Some(Keeper::Site) => {
-                self.announced_by_site.insert(incident.clone());
-                storage.put_local(format!("{ANNOUNCED_BY_SITE}{incident}"), &announcement);
-            }
-            None => {}
-        }
-        self.queue_message(incident, announcement);
-    }
-
-    fn queue_message(&mut self, incident: &str, announcement: Announcement) {
-        if announcement.lasts {
-            self.lasting.insert(incident.to_owned());
-        }
-        if let Some(channels) = announcement.channels {
-            self.audiences.insert(incident.to_owned(), channels);
-        }
-        self.messages.insert(
-            (incident.to_owned(), announcement.state),
-            (announcement.message, announcement.settled),
-        );
-    }
-
-    /// Stores a message again for the channels that still lack it. While one channel is broken,
-    /// every restart would otherwise repeat the message on the others.
-    fn store_for(&self, storage: &mut Storage, key: &(String, String), channels: BTreeSet<String>) {
-        let (incident, state) = key;
-        let (message, settled) = self.messages[key].clone();
-        let announcement = Announcement {
-            state: state.clone(),
-            message,
-            settled,
-            channels: Some(channels),
-            lasts: self.lasting.contains(incident),
-        };
-
-        if self.announced.contains(incident) {
-            storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
-        }
-        if self.announced_by_site.contains(incident) {
-            storage.put_local(format!("{ANNOUNCED_BY_SITE}{incident}"), &announcement);
-        }
-    }
-
-    /// Removes the message about an incident, because every channel has it or a newer one follows.
-    fn forget_message(&mut self, storage: &mut Storage, incident: &str) {
-        if !self.is_message(incident) {
-            return;
-        }
-
-        self.messages.retain(|(of, _), _| of != incident);
-        self.audiences.remove(incident);
-        self.delivered.remove(incident);
-        self.lasting.remove(incident);
-        if self.announced.remove(incident) {
-            storage.remember(format!("{ANNOUNCED}{incident}"), None::<&()>);
-        }
-        if self.announced_by_site.remove(incident) {
-            storage.remove_local(format!("{ANNOUNCED_BY_SITE}{incident}"));
-        }
-    }
-
     /// This site's failing channels, and the faults of the other sites.
     pub(super) fn site_faults(&self, config: &Config, reported: &ReportedFacts) -> Vec<SiteFault> {
         let others = reported.rehearsed.iter().flat_map(|it| &it.faults).cloned();
@@ -301,38 +197,31 @@ impl Notices {
             .collect()
     }
 
-    fn want(
-        &mut self,
-        execution: &str,
-        about: &str,
-        channel: &str,
-        (text, settled): (&str, bool),
-        now: Mono,
-    ) {
-        let notified = self
-            .delivered
-            .get(execution)
-            .and_then(|notified| notified.get(about));
-        if notified.is_some_and(|channels| channels.contains(channel)) {
+    /// Queues a message for a channel, unless that channel is done with it.
+    fn want(&mut self, which: Which, content: &Content, now: Mono) {
+        if self.is_done(&which) {
             return;
         }
 
-        let which = (execution.to_owned(), about.to_owned(), channel.to_owned());
         let fresh = || Pending {
             until: now,
             ..Pending::default()
         };
         let pending = self.pending.entry(which).or_insert_with(fresh);
-        text.clone_into(&mut pending.text);
-        pending.settled = settled;
-    }
-}
 
-/// Whether there is a message about a subject that no leader has stored.
-fn is_own_message<T>(
-    messages: &BTreeMap<(String, String), T>,
-    announced: &BTreeSet<String>,
-    about: &str,
-) -> bool {
-    messages.keys().any(|(of, _)| of == about) && !announced.contains(about)
+        // A message that replaces one with the same subject does not inherit its failures.
+        if pending.content.occurrence != content.occurrence {
+            *pending = Pending {
+                under_way: pending.under_way,
+                ..fresh()
+            };
+        }
+        pending.content.clone_from(content);
+    }
+
+    /// Whether a message about an execution was accepted or given up.
+    fn is_done(&self, which @ (execution, about, channel): &Which) -> bool {
+        let accepted = self.delivered.get(execution).and_then(|it| it.get(about));
+        accepted.is_some_and(|channels| channels.contains(channel)) || self.given_up.contains(which)
+    }
 }

@@ -77,7 +77,7 @@ pub(super) async fn headers(
     }
 
     for (name, value) in [
-        ("idempotency-key", call.idempotency_key()),
+        ("idempotency-key", call.request_key()),
         ("fence-token", call.token.to_string()),
         ("traceparent", traceparent(&call.execution, &call.stage)),
     ] {

@@ -97,6 +97,18 @@ impl Call {
         format!("{}/{}", self.execution, self.stage)
     }
 
+    /// The key by which a receiver recognises a repeated request. It differs from
+    /// [`Self::idempotency_key`] only for notifications whose subject can come up again.
+    pub fn request_key(&self) -> String {
+        let key = self.idempotency_key();
+        if let Op::Notify(op) = &self.op
+            && let Some(occurrence) = &op.occurrence
+        {
+            return format!("{key}/{occurrence}");
+        }
+        key
+    }
+
     /// Time beyond the timeout in which a promotion that has failed may undo its fence. The timeout
     /// may be the very cause of the failure, and applications have no writer until the fence is
     /// undone.

@@ -356,6 +356,7 @@ mod tests {
             incident: None,
             resolves: Vec::new(),
             opens: None,
+            occurrence: None,
         };
         let dial = DialOp::of("s", BTreeMap::new());
         let table = [

@@ -27,6 +27,19 @@ mode: act                       # observe: only report · answer: also serve DNS
 reload_guard: {enforce: true, strict: true}   # refuses changes that are likely to hurt
 ";
 
+const TEAMS_BODY: &str = "      \
+      body:                     # Microsoft Teams posts only a card
+        type: message
+        attachments:
+          - contentType: application/vnd.microsoft.card.adaptive
+            content:
+              type: AdaptiveCard
+              version: \"1.2\"
+              body:
+                - type: RichTextBlock
+                  inlines:
+                    - {type: TextRun, text: \"${text}\"}
+";
 const NO_CHANNEL: &str = "\
 # Add a channel, so that somebody is notified when a region fails or a workflow needs an operator:
 # channels: {on-call: {slack: {url: {file: slack.url}, subscribe: health}}}
@@ -480,9 +493,11 @@ api:
 }
 
 fn channels(plan: &Blueprint) -> String {
-    let Some([kind, key]) = plan.answers.channel.as_ref().map(|it| it.keys) else {
+    let Some(channel) = &plan.answers.channel else {
         return NO_CHANNEL.to_owned();
     };
+    let [kind, key] = channel.keys;
+    let body = if channel.is_teams { TEAMS_BODY } else { "" };
 
     let directory = if plan.is_in_pods() {
         format!("/etc/pointsman-secrets/{KUBECONFIGS}/")
@@ -496,6 +511,6 @@ channels:
     {kind}:
       {key}: {{file: {directory}{CHANNEL_SECRET}}}
       subscribe: health         # failed regions; with `outages`, only services without a working region
-"
+{body}"
     )
 }

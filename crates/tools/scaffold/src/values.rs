@@ -297,6 +297,24 @@ pub struct ChannelAnswer {
     /// The keys of the channel's kind and of its secret.
     pub(crate) keys: [&'static str; 2],
     pub(crate) secret: Secret,
+    /// It is a webhook of Microsoft Teams, which accepts any JSON but posts only a card.
+    pub(crate) is_teams: bool,
+}
+
+/// The domains of the webhooks of Teams: those of its workflows, and that of the older connectors.
+const TEAMS_DOMAINS: [&str; 5] = [
+    ".api.powerplatform.com",
+    ".flow.microsoft.com",
+    ".logic.azure.com",
+    ".powerautomate.com",
+    ".webhook.office.com",
+];
+
+fn is_of_teams(url: &str) -> bool {
+    parse_url(url).is_ok_and(|url| {
+        let host = url.host_str().unwrap_or_default();
+        TEAMS_DOMAINS.iter().any(|domain| host.ends_with(domain))
+    })
 }
 
 impl FromStr for ChannelAnswer {
@@ -319,6 +337,7 @@ impl FromStr for ChannelAnswer {
         Ok(Self {
             keys,
             secret: Secret::new(text),
+            is_teams: is_of_teams(text),
         })
     }
 }

@@ -557,6 +557,7 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
         | Event::ZoneUpdated { .. }
         | Event::UpdateConflicts { .. }
         | Event::WildcardHidden { .. }
+        | Event::NoticeAbandoned { .. }
         | Event::Leader { .. }
         | Event::OrderDropped { .. } => return None,
         Event::Automation {

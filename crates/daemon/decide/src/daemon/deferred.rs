@@ -67,6 +67,7 @@ impl Daemon {
 
         // The record of a question leaves together with the question.
         let notices = self.take_notices(now);
+        self.events.extend(self.notices.take_events());
         let shared = self.next_shared_work(now);
         let events = std::mem::take(&mut self.events);
         let write = self.next_local_write(&events, now);
@@ -193,15 +194,15 @@ impl Daemon {
 
     /// The messages to send to the channels now. Each ends with [`Daemon::notice_ended`].
     fn take_notices(&mut self, now: Now) -> Vec<Call> {
+        self.notices.date_new_messages(&mut self.storage, now.wall);
         if self.stopping || self.storage.is_held() {
             return Vec::new();
         }
 
         if std::mem::take(&mut self.notices.stale) {
-            let obsolete_keys = self.notices.gather_notices(planner!(self), now);
-            for key in obsolete_keys {
-                self.storage.remove_local(key);
-            }
+            let forgotten = self.notices.gather_notices(planner!(self), now);
+            self.notices
+                .limit_queues(&self.setup, &mut self.storage, &forgotten);
         }
 
         self.notices.take_due(&self.setup, &mut self.storage, now)

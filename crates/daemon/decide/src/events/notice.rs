@@ -26,8 +26,8 @@ pub(crate) struct Notice {
     /// The incident is resolved.
     pub is_settled: bool,
     pub recipients: Recipients,
-    /// Who stores the notice until every channel has it; `None` if a restart may lose it.
-    pub keeper: Option<Keeper>,
+    /// Who stores the notice until every channel has it.
+    pub keeper: Keeper,
     /// Another notice will follow when the condition ends. This one is retried until then.
     pub lasts: bool,
 }
@@ -59,7 +59,7 @@ pub(crate) enum Recipients {
 }
 
 impl Notice {
-    /// A notice for the general channels, which is not stored.
+    /// A notice for the general channels, which this site stores.
     pub fn new(incident: &str, state: &str, message: &str, is_settled: bool) -> Self {
         Self {
             incident: incident.to_owned(),
@@ -67,7 +67,7 @@ impl Notice {
             message: message.to_owned(),
             is_settled,
             recipients: Recipients::General,
-            keeper: None,
+            keeper: Keeper::Site,
             lasts: false,
         }
     }
@@ -86,9 +86,10 @@ impl Notice {
         }
     }
 
+    /// Lets the leader store it, so that the next leader continues to send it.
     pub fn stored(self) -> Self {
         Self {
-            keeper: Some(Keeper::Leader),
+            keeper: Keeper::Leader,
             ..self
         }
     }

@@ -49,16 +49,13 @@ pub(crate) fn channels_for(setup: &Setup, recipients: &Recipients) -> Option<BTr
 impl Notices {
     /// Whether a subject is no execution.
     pub(super) fn is_message(&self, about: &str) -> bool {
-        self.messages
-            .range((about.to_owned(), String::new())..)
-            .next()
-            .is_some_and(|((of, _), _)| of == about)
+        self.messages.contains_key(about)
     }
 
     /// The channels for an execution or another subject.
     pub(super) fn audience(&self, setup: &Setup, about: &str) -> BTreeSet<String> {
-        let own = if self.is_message(about) {
-            self.audiences.get(about)
+        let own = if let Some(message) = self.messages.get(about) {
+            message.channels.as_ref()
         } else {
             ExecutionId(about.to_owned())
                 .workflow()

@@ -7,20 +7,18 @@ use pointsman_config::Channel;
 use pointsman_routing::Setup;
 use pointsman_workflow::{
     Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Moved, NotifyOp, Op,
-    OrderVerb, Outcome, Receiver, State, spans,
+    OrderVerb, Receiver, StageState, State, spans,
 };
 
 use super::execution_texts::{end, question};
-use super::{CALL_TIMEOUT, COLLECTOR, KEY, OVER, QUESTION, RETRY, SentNotice, TRACE, Which};
+use super::questions::{self, WHOLE};
+use super::{CALL_TIMEOUT, COLLECTOR, Content, KEY, OVER, QUESTION, SentNotice, TRACE};
 use crate::faults::is_unplanned_promotion;
 use crate::notifications::Notices;
 use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::workflows::planner::Planner;
 use crate::workflows::schedule::SCHEDULE;
-
-/// Takes the place of the stage in the subject of a paused execution.
-const WHOLE: &str = "whole";
 
 impl Notices {
     /// Queues notifications of ended executions. The channels are notified if an execution failed,
@@ -50,6 +48,10 @@ impl Notices {
                     .stages
                     .iter()
                     .any(|stage| stage.agent == "notify" && stage.attempts > 0);
+                let has_lost_message = view
+                    .stages
+                    .iter()
+                    .any(|stage| stage.agent == "notify" && stage.state == StageState::Failed);
                 let moved = view.moves.iter().any(|moved| moved.done.is_some());
                 let has_dialled = view
                     .moves
@@ -62,7 +64,7 @@ impl Notices {
                         .any(|it| !matches!(it.what, Moved::Service(_)));
                 let concerns_people = view.state == State::Failed
                     || (moved
-                        && !notified
+                        && (!notified || has_lost_message)
                         && (matches!(view.cause, Cause::Flip { .. })
                             || is_failback
                             || (view.cause.is_automatic() && has_dialled)))
@@ -89,113 +91,19 @@ impl Notices {
         }
     }
 
-    pub(crate) fn notice_ended(
-        &mut self,
-        setup: &Setup,
-        storage: &mut Storage,
-        rng: &mut fastrand::Rng,
-        call: &Call,
-        outcome: &Outcome,
-        now: Now,
-    ) {
-        let Op::Notify(op) = &call.op else { return };
-        let execution = &call.execution.0;
-        let about = &call.stage;
-        let which = (execution.clone(), about.clone(), op.channel.clone());
-        let has_set_pause = self.slow_down(&op.channel, outcome, now.mono);
-
-        let taken = matches!(outcome, Outcome::Applied { .. });
-        let is_event = self.is_message(execution) && !self.lasting.contains(execution);
-        let Some(pending) = self.pending.get_mut(&which) else {
-            return;
-        };
-
-        let given_up =
-            (about == OVER || about == TRACE || is_event) && pending.attempts >= RETRY.max_attempts;
-        if !taken && !given_up {
-            pending.under_way = false;
-            pending.until = if has_set_pause {
-                now.mono
-            } else {
-                now.mono + RETRY.wait(pending.attempts, rng)
-            };
-            return;
-        }
-
-        for other in std::mem::take(&mut pending.merged) {
-            self.note_sent(setup, storage, &(other, about.clone(), op.channel.clone()));
-        }
-
-        self.note_sent(setup, storage, &which);
-    }
-
-    fn note_sent(
-        &mut self,
-        setup: &Setup,
-        storage: &mut Storage,
-        which @ (execution, about, channel): &Which,
-    ) {
-        if self.pending.remove(which).is_none() {
-            return;
-        }
-
-        let channels = self.audience(setup, execution);
-        let message = (execution.clone(), about.clone());
-        let notified = self.delivered.entry(execution.clone()).or_default();
-
-        // The stage's earlier questions are sent again if they return. Their keys stay, to resolve
-        // their incidents.
-        let asking = stage_of_question(about);
-        for (_, channels) in notified
-            .iter_mut()
-            .filter(|(it, _)| asking.is_some() && stage_of_question(it) == asking)
-        {
-            channels.remove(channel);
-        }
-
-        notified
-            .entry(about.clone())
-            .or_default()
-            .insert(channel.clone());
-        let key = format!("{KEY}{execution}");
-        if self.messages.contains_key(&message) {
-            let remaining = &channels - &notified[about];
-            if remaining.is_empty() {
-                self.forget_message(storage, execution);
-            } else {
-                self.store_for(storage, &message, remaining);
-            }
-            return;
-        }
-
-        let traced = setup.config.traces.is_none() || notified.contains_key(TRACE);
-        if traced
-            && notified
-                .get(OVER)
-                .is_some_and(|notified| channels.is_subset(notified))
-        {
-            // No more messages about this execution will follow.
-            self.delivered.remove(execution);
-            storage.remember(&key, None::<&()>);
-        } else {
-            let notified = notified.clone();
-            storage.remember(&key, Some(&notified));
-        }
-    }
-
     /// Computes every message that a channel must still get.
-    /// Returns the state keys that are no longer needed.
+    /// Returns the executions with a record that the engine no longer keeps.
     pub(crate) fn gather_notices(&mut self, planner: Planner<'_>, now: Now) -> Vec<String> {
         let Planner {
             situation,
             oversight,
             ..
         } = planner;
-        let mut obsolete = Vec::new();
+        let mut forgotten = Vec::new();
         let channels: Vec<String> = situation.setup.config.channels.keys().cloned().collect();
         let collector = situation.setup.config.traces.is_some();
-        let mut traces: Vec<(String, String)> = Vec::new();
-        let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
+        let mut traces: Vec<(String, Content)> = Vec::new();
+        let mut wanted: Vec<(String, String, Content)> = Vec::new();
 
         // Only the leader reports on executions and stored announcements. Any site reports what
         // only it knows.
@@ -210,18 +118,22 @@ impl Notices {
             for decision in &view.decisions {
                 let subject = subject(decision);
                 if !self.is_delivered(situation.setup, &view.id.0, &subject) {
-                    let text = question(planner, view, decision, now);
-                    wanted.push((view.id.0.clone(), subject, (text, false)));
+                    let content = Content {
+                        text: question(planner, view, decision, now),
+                        ..Content::default()
+                    };
+                    wanted.push((view.id.0.clone(), subject, content));
                 }
             }
         }
 
-        let reported = &self.messages;
-        let own = reported
-            .iter()
-            .filter(|((of, _), _)| leads || !self.announced.contains(of));
-        wanted
-            .extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
+        for (incident, message) in &mut self.messages {
+            if leads || !self.announced.contains(incident) {
+                let content = message.content(now.wall);
+                wanted.push((incident.clone(), message.state.clone(), content));
+            }
+        }
+
         let mut routine = BTreeMap::new();
         let mut opened = BTreeMap::new();
         let notified: Vec<String> = self
@@ -241,7 +153,12 @@ impl Notices {
                 Some(view) if view.ended.is_some() => {
                     if collector {
                         let site = &situation.setup.config.site.name;
-                        traces.push((execution.clone(), spans(&view, site).to_string()));
+                        let content = Content {
+                            text: spans(&view, site).to_string(),
+                            settled: true,
+                            ..Content::default()
+                        };
+                        traces.push((execution.clone(), content));
                     }
 
                     let settled = view.state != State::Failed;
@@ -263,14 +180,16 @@ impl Notices {
                         opened.insert(execution.clone(), failover_incident(situation, &view));
                     }
 
-                    let text = end(planner, &view, now);
-                    wanted.push((execution, OVER.to_owned(), (text, settled)));
+                    let content = Content {
+                        text: end(planner, &view, now),
+                        settled,
+                        happened: view.ended,
+                        occurrence: None,
+                    };
+                    wanted.push((execution, OVER.to_owned(), content));
                 }
                 Some(_) => {}
-                None => {
-                    self.delivered.remove(&execution);
-                    obsolete.push(format!("{KEY}{execution}"));
-                }
+                None => forgotten.push(execution),
             }
         }
 
@@ -278,17 +197,24 @@ impl Notices {
             .iter()
             .map(|(of, about, _)| (of.as_str(), about.as_str()))
             .chain(traces.iter().map(|(of, _)| (of.as_str(), TRACE)))
+            // These stay until they are given up, so that they are logged.
+            .chain(forgotten.iter().map(|of| (of.as_str(), OVER)))
             .collect();
         self.pending.retain(|(execution, about, channel), _| {
             stands.contains(&(execution, about)) && (about == TRACE || channels.contains(channel))
         });
         for (execution, spans) in &traces {
-            self.want(execution, TRACE, COLLECTOR, (spans, true), now.mono);
+            let which = (execution.clone(), TRACE.to_owned(), COLLECTOR.to_owned());
+            self.want(which, spans, now.mono);
         }
 
-        for (execution, about, (text, settled)) in &wanted {
+        for (execution, about, content) in &wanted {
             for channel in self.audience(situation.setup, execution) {
-                self.want(execution, about, &channel, (text, *settled), now.mono);
+                self.want(
+                    (execution.clone(), about.clone(), channel),
+                    content,
+                    now.mono,
+                );
             }
         }
 
@@ -304,7 +230,7 @@ impl Notices {
             }
         }
 
-        obsolete
+        forgotten
     }
 
     /// Whether every channel has accepted a message.
@@ -331,6 +257,7 @@ impl Notices {
                 };
                 pending.under_way = true;
                 pending.attempts += 1;
+                pending.tried_at = Some(now.mono);
 
                 // The question may arrive although the call times out, the execution ends first, or
                 // another site takes over. Its incident must be resolved then too.
@@ -340,8 +267,10 @@ impl Notices {
                     storage.remember(format!("{KEY}{execution}"), Some(sent));
                 }
 
-                let (incident, resolves) =
-                    incidents(about, pending.settled, self.delivered.get(execution));
+                let content = &pending.content;
+                let sent = self.delivered.get(execution);
+                let (incident, resolves) = incidents(about, content.settled, sent);
+                let of_question = sent.and_then(|it| questions::occurrence(it, about, channel));
                 Some(Call {
                     execution: ExecutionId(execution.clone()),
                     stage: about.clone(),
@@ -351,11 +280,12 @@ impl Notices {
                     op: Op::Notify(NotifyOp {
                         channel: channel.clone(),
                         to,
-                        message: merged.unwrap_or_else(|| pending.text.clone()),
-                        settled: pending.settled,
+                        message: merged.unwrap_or_else(|| content.text.clone()),
+                        settled: content.settled,
                         incident,
                         resolves,
                         opens: pending.opens.clone(),
+                        occurrence: content.occurrence.clone().or(of_question),
                     }),
                     timeout: CALL_TIMEOUT,
                     began: None,
@@ -434,15 +364,6 @@ fn subject(decision: &Decision) -> String {
         "{stage}{QUESTION}{:08x}",
         stable_hash(identity.as_bytes()) >> 32
     )
-}
-
-/// Excludes [`WHOLE`]: a stage may have that name too, and two open questions would then replace
-/// each other without end.
-fn stage_of_question(subject: &str) -> Option<&str> {
-    subject
-        .rsplit_once(QUESTION)
-        .map(|(stage, _)| stage)
-        .filter(|stage| *stage != WHOLE)
 }
 
 /// The text with every word that contains a digit replaced by `#`.

@@ -1,5 +1,6 @@
 //! The order and the pace in which each channel gets its messages.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -25,6 +26,17 @@ pub(super) struct Pace {
     collects_until: Mono,
     /// It has refused a message, so it gets one at a time until its queue is empty.
     is_limited: bool,
+    /// How many attempts have failed since it has last accepted a message.
+    failures: u64,
+}
+
+impl Pace {
+    /// Whether the next attempt goes to the message that has waited longest for one, however urgent
+    /// the others are. The channel may be refusing only the most urgent message, which must not
+    /// hold up the rest. It may also be down, so that message keeps every second attempt.
+    fn takes_turns(self) -> bool {
+        self.failures > 0 && self.failures.is_multiple_of(2)
+    }
 }
 
 impl Notices {
@@ -75,8 +87,19 @@ impl Notices {
         }
 
         let mut due = Vec::from_iter(self.queue().filter(|(_, _, at, _)| *at <= now));
-        due.sort_by_key(|((_, about, _), it, ..)| {
-            (!about.contains(QUESTION), it.settled, it.routine.is_some())
+        due.sort_by_key(|((_, about, channel), it, ..)| {
+            let urgency = (
+                !about.contains(QUESTION),
+                it.content.settled,
+                it.routine.is_some(),
+            );
+
+            // `None` is sorted first: a message that was never tried, and a condition that lasts.
+            if self.paces.get(channel).is_some_and(|it| it.takes_turns()) {
+                (it.tried_at, urgency, None, it.content.happened.map(Reverse))
+            } else {
+                (None, urgency, it.tried_at, None)
+            }
         });
         let mut sent = BTreeMap::<&str, usize>::new();
         let mut chosen = Vec::new();
@@ -148,9 +171,15 @@ impl Notices {
         })
     }
 
-    /// Slows a channel down that has refused a message for now. Returns whether it has said for how
-    /// long.
-    pub(super) fn slow_down(&mut self, channel: &str, outcome: &Outcome, now: Mono) -> bool {
+    /// Counts a channel's failures, and slows it down if it has refused a message for now. Returns
+    /// whether it has said for how long.
+    pub(super) fn adjust_pace(&mut self, channel: &str, outcome: &Outcome, now: Mono) -> bool {
+        let pace = self.paces.entry(channel.to_owned()).or_default();
+        pace.failures = match outcome {
+            Outcome::Applied { .. } => 0,
+            _ => pace.failures + 1,
+        };
+
         let asked = match outcome {
             Outcome::NotApplied {
                 retry: RetryAdvice::After(span),
@@ -163,7 +192,6 @@ impl Notices {
             _ => return false,
         };
 
-        let pace = self.paces.entry(channel.to_owned()).or_default();
         pace.paused_until = pace
             .paused_until
             .max(now + asked.unwrap_or_default().clamp(REFUSED_PAUSE, PAUSE_MAX));

@@ -55,7 +55,7 @@ pub(super) async fn send(
         None => None,
     };
 
-    // An alert or a question that returns has its old key, and everybody must get it again.
+    // A first attempt is a new mail even if it has an old key, and everybody must get it.
     let key = retry_key(call, op);
     let earlier = unfinished.take(&key);
     let mut recipients = if call.attempt > 1 {
@@ -90,7 +90,7 @@ fn retry_key(call: &Call, op: &NotifyOp) -> String {
     format!(
         "{} {} {:016x}",
         op.channel,
-        call.idempotency_key(),
+        call.request_key(),
         stable_hash(text.as_bytes())
     )
 }
@@ -180,7 +180,7 @@ fn message(call: &Call, op: &NotifyOp, mail: &Mailboxes) -> Result<Message, Stri
             .parse::<Mailbox>()
             .map_err(|why| format!("`{address}` is not a mail address: {why}"))
     };
-    let key = format!("{}\n{}", call.idempotency_key(), op.message);
+    let key = format!("{}\n{}", call.request_key(), op.message);
     let host = mail
         .from
         .rsplit_once('@')

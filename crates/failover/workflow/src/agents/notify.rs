@@ -53,6 +53,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         incident: None,
         resolves: Vec::new(),
         opens: None,
+        occurrence: None,
     })))
 }
 
@@ -80,6 +81,10 @@ pub struct NotifyOp {
     /// succeeded. Several executions can share that key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opens: Option<String>,
+    /// Distinguishes this message from earlier ones with the same execution and stage, such as that
+    /// of the last outage of the same region. All attempts have the same value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub occurrence: Option<String>,
 }
 
 /// The receiver of a notification.
