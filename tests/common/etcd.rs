@@ -69,7 +69,12 @@ impl Etcd {
         etcd
     }
 
-    /// The same without TLS, with another etcd binary than Debian's.
+    /// A single member over TLS, with the caller's certificates.
+    pub fn start_with_certificates(tls: Tls) -> Self {
+        Self::start_with(1, Some(tls))
+    }
+
+    /// A cluster without TLS, with another etcd binary than Debian's.
     pub fn start_of(size: usize, binary: PathBuf) -> Self {
         Self::start_as(size, binary, None, &[])
     }

@@ -45,7 +45,7 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
         report.examine(Area::Files, || {
             let ends = runtime.block_on(certificate_expiries(&installation.setup.config));
             let now = Clock.now().wall;
-            let each = ends.iter().map(|(holder, ends)| expiry(holder, *ends, now));
+            let each = ends.all().map(|(holder, ends)| expiry(holder, ends, now));
             each.flatten().collect()
         });
     }

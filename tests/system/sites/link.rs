@@ -32,7 +32,11 @@ pub struct Link {
 impl Link {
     /// Relays to the server with this `http://` URL.
     pub fn to(url: &str) -> Self {
-        let server: SocketAddr = url.trim_start_matches("http://").parse().unwrap();
+        let server: SocketAddr = url
+            .split_once("://")
+            .map_or(url, |(_, it)| it)
+            .parse()
+            .unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();

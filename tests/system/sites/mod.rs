@@ -8,6 +8,7 @@
 )]
 
 mod backup;
+mod certificates;
 mod emptied;
 mod interrupted;
 pub(crate) mod link;

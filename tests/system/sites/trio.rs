@@ -63,8 +63,11 @@ impl Trio {
     }
 
     pub fn prepare_with(start_etcd: fn(usize) -> Etcd) -> Self {
+        Self::prepare_on(start_etcd(1))
+    }
+
+    pub fn prepare_on(etcd: Etcd) -> Self {
         tool("nsupdate", "bind9-dnsutils");
-        let etcd = start_etcd(1);
         let here = crate::common::net::Host::here();
         let trio = Self {
             sites: NAMES.map(|name| Daemon::prepare(&format!("trio-{name}"))),

@@ -59,7 +59,7 @@ pub use cleanups::Cleanups;
 pub use client_ca::{ClientCa, https_config};
 pub use clock::{Clock, Deadline};
 pub use contact::{Addresses, Close, Contact, ContactNote, Phases};
-pub use expiry::{long_lived_file_ends, long_lived_server_ends};
+pub use expiry::{watched_ca_ends, watched_file_ends, watched_server_ends};
 pub use failure::{Failure, FailureClass};
 pub use held::{ConnectionHolder, Ending, Held};
 pub(crate) use meter::{Meter, Metered};

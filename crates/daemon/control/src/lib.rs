@@ -14,7 +14,7 @@
 //! - `notices`: messages to notification channels in flight
 //! - `channels`: tests the notification channels
 //! - `listeners`: reports listeners that lack their address or their certificate
-//! - `expiries`: exports when the certificates of sites, agents and guards expire
+//! - `expiries`: reads when the certificates of sites, etcd, agents and guards expire
 //! - `permanent`: restarts background tasks that end before the daemon
 //! - `restore`: reads back what an earlier process stored
 //! - `catch_up`: retries a store that could not be opened for writing

@@ -78,8 +78,8 @@ fn describe_process() {
     );
     describe_gauge!(
         "pointsman_certificate_expiry_timestamp_seconds",
-        "Expiry of a certificate of this site, an agent or a guard that is valid for a year or more, \
-         in seconds since the epoch."
+        "Expiry of a certificate of this site, a CA, an etcd member, an agent or a guard, unless it \
+         is short-lived and still has time to be renewed, in seconds since the epoch."
     );
     describe_gauge!(
         "pointsman_api_certificate_expiry_timestamp_seconds",

@@ -10,6 +10,7 @@
 
 mod announcements;
 mod audience;
+pub(crate) mod certificates;
 mod channels;
 mod deliver;
 pub(crate) mod disarmed;

@@ -2,6 +2,7 @@
 //!
 //! Everything here is a copy, made on request; changing it does not change the daemon.
 
+mod certificates;
 mod health;
 mod incident;
 mod pools;
@@ -21,6 +22,7 @@ use pointsman_store_protocol::StoreUsage;
 use pointsman_workflow::Readiness;
 use serde::{Deserialize, Serialize};
 
+pub use self::certificates::{CertificateReadings, ExpiringCertificate, ExpiringCertificates};
 pub use self::health::{CheckView, GroupView, PlaceView, ProofView, RegionView};
 pub use self::incident::{IncidentChoice, IncidentText, IncidentView};
 pub use self::pools::{AddressState, AddressView, PartDrainView, PartView, PoolView};
@@ -113,6 +115,9 @@ pub struct Status {
     /// The listeners that do not work, or would not after a restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listener_faults: Vec<ListenerFault>,
+    /// The certificates between the hosts that expire within 60 days, or have expired.
+    #[serde(default, skip_serializing_if = "ExpiringCertificates::is_empty")]
+    pub expiring_certificates: ExpiringCertificates,
     /// How much of the shared state this site has; `None` if it shares no store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_state: Option<Knowledge>,

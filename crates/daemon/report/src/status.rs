@@ -114,6 +114,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         store_usage: daemon.storage().store_usage(),
         disk_trouble: disk_trouble.map(str::to_owned),
         listener_faults: daemon.reported().listener_faults().to_vec(),
+        expiring_certificates: daemon.expiring_certificates(now),
         store_behind: daemon.storage().store_summary(now),
         shared_state: daemon.storage().knowledge().cloned(),
         regions,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Generation, Mono, Now};
+use pointsman_base::{Generation, Mono, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_health_tracker::CheckFingerprint;
 use pointsman_store_protocol::{Changes, Head};
@@ -56,6 +56,8 @@ pub struct LocalFacts {
     pub stalled: Vec<String>,
     /// Its spill.
     pub spill: Vec<PoolReport>,
+    /// When the certificates in its own files expire, by their holders; `None` until it knows.
+    pub certificates: Option<BTreeMap<String, Timestamp>>,
     /// This process was started by an upgrade, and the old process may still have to resume.
     pub is_successor: bool,
     /// This process was asked to stop.
@@ -118,8 +120,15 @@ impl Sites {
             stalled: facts.stalled,
             unfollowed_dials,
             spill: facts.spill,
+            certificates: facts.certificates,
             copy: self.local_copy_report().cloned(),
         }
+    }
+
+    /// The other sites that report when their certificates expire, each with those times.
+    pub fn peer_certificates(&self) -> impl Iterator<Item = (&str, &BTreeMap<String, Timestamp>)> {
+        self.other_reports()
+            .filter_map(|(site, report)| Some((site, report.certificates.as_ref()?)))
     }
 
     /// The spill of the other connected sites; `None` if this site cannot use the store.

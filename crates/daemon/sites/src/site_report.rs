@@ -114,6 +114,10 @@ pub struct SiteReport {
     /// Its spill, for the other sites to copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) spill: Vec<PoolReport>,
+    /// When the certificates in its own files expire, by their holders; `None` if it has not read
+    /// them yet, or its release does not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) certificates: Option<BTreeMap<String, Timestamp>>,
     /// Its copy of the shared state, while the store is behind some site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) copy: Option<CopyReport>,

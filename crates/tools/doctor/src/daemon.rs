@@ -51,7 +51,12 @@ pub fn problems(
 
         // The incident changes no exit status, so it is as serious as its worst symptom.
         let symptoms = Vec::from_iter(item.members.iter().filter_map(finding));
-        let Some(severity) = symptoms.iter().map(|symptom| symptom.severity).max() else {
+        let worst = if item.members.is_empty() {
+            finding(&item).map(|own| own.severity)
+        } else {
+            symptoms.iter().map(|symptom| symptom.severity).max()
+        };
+        let Some(severity) = worst else {
             continue;
         };
 

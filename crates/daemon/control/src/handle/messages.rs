@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::{Diagnostics, Now, Timestamp};
 use pointsman_check::Finding;
+use pointsman_decide::view::CertificateReadings;
 use pointsman_decide::view::{ListenerFault, Unconfirmed};
 use pointsman_decide::{
     ChannelTest, Compiled, Daemon, Event, Lookup, OrderRequest, Rehearsed, Reply, ServedKeys, Setup,
@@ -44,6 +45,8 @@ pub(crate) enum ControlMessage {
     GeoTrouble(Option<String>),
     /// The current faults of all listeners.
     ListenerFaults(Vec<ListenerFault>),
+    /// When the certificates between the hosts expire.
+    Certificates(CertificateReadings),
     /// Applies a new configuration. Holds the validated setup, its updated and signed zones, a
     /// summary of the change, and who made it. The reply lists warnings for the operator.
     Reconfigure(

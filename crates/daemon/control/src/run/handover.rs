@@ -197,6 +197,7 @@ impl Control {
             | ControlMessage::Saved
             | ControlMessage::GeoTrouble(_)
             | ControlMessage::ListenerFaults(_)
+            | ControlMessage::Certificates(_)
             | ControlMessage::Keys(..)
             | ControlMessage::Resolved(_)
             | ControlMessage::Ready(_)

@@ -73,6 +73,7 @@ impl Control {
                 let _ = reply.send(self.replace_geo_databases(&base, setup));
             }
             ControlMessage::ListenerFaults(faults) => self.daemon.set_listener_faults(faults),
+            ControlMessage::Certificates(readings) => self.daemon.note_certificates(readings),
             ControlMessage::GeoTrouble(why) => {
                 if let Some(why) = &why {
                     error!(

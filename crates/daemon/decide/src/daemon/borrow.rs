@@ -75,6 +75,7 @@ impl Daemon {
             balancer: &self.balancer,
             oversight: &self.oversight,
             publisher: &self.publisher,
+            reported: &self.reported,
             triggers: &self.triggers,
         }
     }

@@ -8,6 +8,7 @@ use crate::daemon::Daemon;
 use crate::databases::DatabaseAlerts;
 use crate::events::notice::{Keeper, Notice};
 use crate::incidents::SiteRole;
+use crate::notifications::certificates::CertificateAlarm;
 use crate::notifications::channels_for;
 use crate::notifications::disarmed::DisarmedRoles;
 use crate::notifications::outages::{LostRegions, LostServices, Outages, ServicesDown};
@@ -27,6 +28,9 @@ impl Daemon {
         let role = self.site_role();
         let mut notices = self.review_failovers(role, now);
         notices.extend(self.review_outages(role, now));
+
+        let certificates = CertificateAlarm::new(situation!(self), &self.reported, now);
+        notices.extend(self.incidents.review(&certificates, role, now));
         self.announce(notices);
     }
 

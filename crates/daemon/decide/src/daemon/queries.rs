@@ -14,6 +14,7 @@ use pointsman_workflow::{Engine, ExecutionView, State};
 
 use crate::daemon::Daemon;
 use crate::databases::Oversight;
+use crate::notifications::certificates::CertificateAlarm;
 use crate::orders::preview::Forecast;
 use crate::situation::Situation;
 use crate::situation::arming::Arming;
@@ -27,7 +28,7 @@ use crate::traffic::anycast::Anycast;
 use crate::traffic::policy_change::Assignments;
 use crate::triggers::Triggers;
 use crate::view::reported::ReportedFacts;
-use crate::view::{SiteFault, SiteView};
+use crate::view::{ExpiringCertificates, SiteFault, SiteView};
 use crate::workflows::evacuations::Evacuations;
 use crate::workflows::planner::Planner;
 use crate::workflows::rehearsals::SiteFacts;
@@ -208,6 +209,11 @@ impl Daemon {
 
         faults.extend(self.notices.site_faults(config, &self.reported));
         faults
+    }
+
+    /// See [`Status::expiring_certificates`](crate::view::Status::expiring_certificates).
+    pub fn expiring_certificates(&self, now: Now) -> ExpiringCertificates {
+        CertificateAlarm::new(self.situation(), &self.reported, now).expiring()
     }
 
     /// The updates that are stored.

@@ -95,6 +95,11 @@ impl Daemon {
         self.reported.set_listener_faults(faults);
     }
 
+    /// Records when the certificates between the hosts expire.
+    pub fn note_certificates(&mut self, readings: view::CertificateReadings) {
+        self.reported.certificates = Some(readings);
+    }
+
     /// Records why newer geolocation data cannot be loaded; `None`: the newest is in use.
     pub fn set_geo_trouble(&mut self, why: Option<String>) {
         self.reported.set_geo_trouble(why);

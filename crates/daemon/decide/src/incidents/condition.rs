@@ -34,6 +34,8 @@ pub(crate) enum Condition {
     StoreBehind,
     /// Role changes are disarmed.
     Disarmed,
+    /// Certificates between the hosts expire soon, or have expired.
+    Certificates,
 
     /// This region fails.
     RegionLost(String),
@@ -74,6 +76,7 @@ pub(crate) enum Source {
     Stalls,
     Store,
     Arming,
+    Certificates,
     Regions,
     ServicesInRegions,
     Services,
@@ -100,6 +103,7 @@ impl Condition {
             Self::Stall(..) => Source::Stalls,
             Self::StoreBehind => Source::Store,
             Self::Disarmed => Source::Arming,
+            Self::Certificates => Source::Certificates,
             Self::RegionLost(_) => Source::Regions,
             Self::ServiceLost(..) => Source::ServicesInRegions,
             Self::ServiceDown(_) => Source::Services,
@@ -122,6 +126,8 @@ impl Condition {
             Self::RegionLost(_) | Self::ServiceLost(..) | Self::ServiceDown(_) => {
                 Owner::LeaderOrLoneSite
             }
+            // Expired certificates cut the sites off from etcd, so that none leads.
+            Self::Certificates => Owner::LeaderOrLoneSite,
             _ => Owner::Leader,
         }
     }
@@ -182,6 +188,7 @@ impl Source {
             Self::Regions | Self::ServicesInRegions | Self::Services | Self::SiteBlockers => {
                 Duration::from_secs(1)
             }
+            Self::Certificates => Duration::from_secs(2),
             Self::Rehearsals => Duration::from_secs(10),
         }
     }

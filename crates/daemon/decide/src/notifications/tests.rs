@@ -1,4 +1,4 @@
-//! Sends announcements to a channel that fails, on virtual time.
+//! Sends announcements to a channel, on virtual time.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use serde_json::json;
 use super::outcomes::WAITING_MAX;
 use super::*;
 use crate::events::notice::Notice;
+use crate::view::CertificateReadings;
 use crate::{Daemon, Restored};
 
 const CONFIG: &str = "\
@@ -121,6 +122,7 @@ impl Site {
     /// Lets this time pass, and returns the attempts that then begin.
     fn after(&mut self, span: Duration) -> Vec<Call> {
         self.now = self.now.after(span);
+        let _ = self.daemon.conclude(self.now);
         let effects = self.daemon.deferred_effects(self.now);
 
         if let Some(write) = effects.write {
@@ -153,6 +155,27 @@ impl Site {
                 self.attempts.push(call);
             }
         }
+    }
+
+    /// Reports on which day each agent's certificate expires, and lets some time pass.
+    fn read_certificates(&mut self, days: &[(&str, u64)], is_complete: bool) {
+        let day = |number| Timestamp::UNIX_EPOCH + Duration::from_secs(number * 24 * HOUR);
+        let others = days
+            .iter()
+            .map(|(name, number)| (format!("agent {name}"), day(*number)));
+        self.daemon.note_certificates(CertificateReadings {
+            own: BTreeMap::new(),
+            others: others.collect(),
+            is_complete,
+        });
+        self.run(300, works);
+    }
+
+    fn take_keys(&mut self) -> Vec<String> {
+        self.attempts
+            .drain(..)
+            .map(|it| it.idempotency_key())
+            .collect()
     }
 
     fn request_keys(&self) -> BTreeSet<String> {
@@ -273,4 +296,45 @@ fn a_full_queue_gives_up_its_oldest_message_but_no_open_incident() {
     (0..WAITING_MAX).for_each(|number| site.resolve(&format!("new-{number}")));
     site.run(3, is_down);
     assert_eq!(site.abandoned, ["oldest"]);
+}
+
+#[test]
+fn expiring_certificates_are_one_incident_that_is_repeated_until_the_renewal() {
+    let mut site = Site::new();
+    let mut days = Vec::new();
+    for day in 0..80 {
+        site.restart();
+        site.read_certificates(&[("a", 70), ("b", 70), ("c", 75)], true);
+        days.extend(
+            site.take_keys()
+                .into_iter()
+                .map(|key| format!("{day} {key}")),
+        );
+        site.now = site.now.after(Duration::from_secs(24 * HOUR - 300));
+    }
+
+    let reminders = [60, 30, 14, 7, 3, 2, 1];
+    let reminders = reminders.map(|it| format!("{} certificates/expires-within-{it}d", 70 - it));
+    assert_eq!(days[..7], reminders);
+    assert_eq!(days[7..], ["70 certificates/expired"]);
+
+    site.read_certificates(&[("a", 900), ("b", 900), ("c", 900)], true);
+    assert_eq!(site.take_keys(), ["certificates/resolved"]);
+}
+
+#[test]
+fn a_host_that_does_not_answer_has_not_renewed_its_certificate() {
+    let mut site = Site::new();
+    site.read_certificates(&[("a", 5), ("b", 50)], true);
+    assert_eq!(site.take_keys(), ["certificates/expires-within-7d"]);
+
+    site.restart();
+    site.run(300, works);
+    site.read_certificates(&[("b", 50)], false);
+    site.read_certificates(&[("b", 900)], false);
+    assert_eq!(site.take_keys(), [""; 0]);
+
+    // The host was removed from the configuration.
+    site.read_certificates(&[("b", 900)], true);
+    assert_eq!(site.take_keys(), ["certificates/resolved"]);
 }

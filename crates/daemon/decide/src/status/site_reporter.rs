@@ -15,6 +15,7 @@ use crate::steering::Balancer;
 use crate::traffic::anycast::Anycast;
 use crate::triggers::Triggers;
 use crate::triggers::summary::TriggerPhase;
+use crate::view::reported::ReportedFacts;
 use crate::zones::publisher::Publisher;
 use crate::{Situation, view};
 
@@ -25,6 +26,7 @@ pub(crate) struct SiteReporter<'a> {
     pub(crate) balancer: &'a Balancer,
     pub(crate) oversight: &'a Oversight,
     pub(crate) publisher: &'a Publisher,
+    pub(crate) reported: &'a ReportedFacts,
     pub(crate) triggers: &'a Triggers,
 }
 
@@ -95,6 +97,7 @@ impl SiteReporter<'_> {
                 .take(LISTED_MAX)
                 .collect(),
             spill: self.balancer.reports().to_vec(),
+            certificates: self.reported.certificates.as_ref().map(|it| it.own.clone()),
             is_successor: storage.is_held(),
             is_stopping: self.anycast.process.is_stopping,
         }

@@ -13,7 +13,7 @@ use pointsman_sign::ZoneKeysView;
 use pointsman_wire::Name;
 use pointsman_workflow::{Readiness, Rehearsal, Rehearsals};
 
-use crate::view::{ListenerFault, SiteFault, Unconfirmed};
+use crate::view::{CertificateReadings, ListenerFault, SiteFault, Unconfirmed};
 
 /// The newest results of the tasks that run outside the control loop.
 #[derive(Debug, Default)]
@@ -24,6 +24,8 @@ pub struct ReportedFacts {
     /// `None` until the first rehearsals have ended.
     pub(crate) rehearsed: Option<Arc<Rehearsed>>,
     pub(crate) declared: Option<DeclaredView>,
+    /// `None` until they have been read once.
+    pub(crate) certificates: Option<CertificateReadings>,
     geo_trouble: Option<String>,
     listener_faults: Vec<ListenerFault>,
     unconfirmed: Option<Unconfirmed>,

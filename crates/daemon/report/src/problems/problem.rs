@@ -110,6 +110,8 @@ pub enum ProblemKind {
     NotReady,
     /// A site cannot notify a channel.
     Channel,
+    /// Certificates between the hosts expire soon, or have expired.
+    Certificates,
     /// A site reports a fault of its own.
     SiteFault,
     /// A trigger is blocked, or in its hold-down.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::listed;
-use pointsman_decide::view::SiteFault;
+use pointsman_decide::view::{SiteFault, Status};
 use pointsman_workflow::{Readiness, quoted};
 
 use super::entry::Severity::{Critical, Warning};
@@ -74,4 +74,22 @@ pub(super) fn site_faults(faults: &[SiteFault]) -> Vec<Problem> {
         }
     }));
     found
+}
+
+pub(super) fn certificates(status: &Status) -> Option<Problem> {
+    let expiring = &status.expiring_certificates;
+    let text = expiring.text(status.at)?;
+    let severity = if expiring.is_critical(status.at) {
+        Critical
+    } else {
+        Warning
+    };
+
+    let commands = text.choices.iter().filter_map(|it| it.command.clone());
+    Some(Problem {
+        detail: text.explanation(),
+        commands: commands.collect(),
+        incident: Some(Box::new(text.clone())),
+        ..Problem::new(Kind::Certificates, severity, Subject::Daemon, &text.impact)
+    })
 }

@@ -71,6 +71,7 @@ pub fn problems(
     found.extend(workflows(status));
     found.extend(evacuation_rules::evacuations(status));
     found.extend(readiness_rules::site_faults(&status.site_faults));
+    found.extend(readiness_rules::certificates(status));
     found.extend(not_loaded(status));
     found.extend(old_latency_map(status));
     found.extend(status.sites.iter().filter_map(|view| site(view, status.at)));

@@ -8,7 +8,7 @@ use pointsman_base::{Mono, Timestamp};
 use pointsman_etcd_protocol::EtcdAnswer;
 use pointsman_guard::{Guard, GuardOutput, GuardRequestId};
 use pointsman_io::etcd::{Connection, EtcdError};
-use pointsman_io::long_lived_file_ends;
+use pointsman_io::watched_file_ends;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
@@ -148,7 +148,7 @@ impl Keeper {
 
         self.questions.spawn(async move {
             tokio::time::sleep(after).await;
-            let ends = tokio::task::spawn_blocking(move || long_lived_file_ends(&certificate));
+            let ends = tokio::task::spawn_blocking(move || watched_file_ends(&certificate));
             Input::CertificateEnds(ends.await.ok().flatten())
         });
     }
