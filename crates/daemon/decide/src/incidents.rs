@@ -160,6 +160,12 @@ impl Incidents {
         self.open.contains_key(condition)
     }
 
+    /// The keys of the open incidents that the leader is responsible for.
+    pub fn of_leader(&self) -> impl Iterator<Item = &String> {
+        let open = self.open.values().filter(|it| it.keeper == Keeper::Leader);
+        open.flat_map(|it| &it.incidents)
+    }
+
     /// Records which channels get the message that has just opened an incident. They get its end
     /// too, even if a reload removes the workflow or the subscription that has selected them.
     pub fn note_audience(&mut self, incident: &str, channels: BTreeSet<String>) {

@@ -199,6 +199,8 @@ impl Daemon {
             return Vec::new();
         }
 
+        self.notices
+            .drop_overtaken(&mut self.storage, self.incidents.of_leader());
         if std::mem::take(&mut self.notices.stale) {
             let forgotten = self.notices.gather_notices(planner!(self), now);
             self.notices

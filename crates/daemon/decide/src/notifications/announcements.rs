@@ -122,6 +122,29 @@ impl Notices {
         }
     }
 
+    /// Drops this site's resolutions of the incidents that the leader has open.
+    ///
+    /// Suppose that this site has reported an outage while it was alone, and cannot deliver the
+    /// resolution for hours. If the leader pages for the next outage meanwhile, the late resolution
+    /// would close that page.
+    pub(crate) fn drop_overtaken<'a>(
+        &mut self,
+        storage: &mut Storage,
+        open: impl Iterator<Item = &'a String>,
+    ) {
+        if self.announced_by_site.is_empty() {
+            return;
+        }
+
+        for incident in open {
+            let is_resolution = self.messages.get(incident).is_some_and(|it| it.settled);
+            if is_resolution && self.announced_by_site.contains(incident) {
+                self.forget_message(storage, incident);
+                self.stale = true;
+            }
+        }
+    }
+
     /// Removes a channel from those that lack a message. That is stored, because while one channel
     /// is broken, every restart would otherwise repeat the message on the others.
     pub(super) fn remove_recipient(

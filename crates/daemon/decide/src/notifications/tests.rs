@@ -338,3 +338,15 @@ fn a_host_that_does_not_answer_has_not_renewed_its_certificate() {
     site.read_certificates(&[("b", 900)], true);
     assert_eq!(site.take_keys(), ["certificates/resolved"]);
 }
+
+#[test]
+fn a_late_resolution_of_one_site_does_not_close_an_incident_that_the_leader_has_open() {
+    let mut site = Site::new();
+    site.read_certificates(&[("a", 5)], true);
+    assert_eq!(site.take_keys(), ["certificates/expires-within-7d"]);
+
+    site.resolve("certificates");
+    site.resolve("eu");
+    site.run(5, works);
+    assert_eq!(site.take_keys(), ["eu/resolved"]);
+}
