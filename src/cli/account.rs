@@ -82,9 +82,9 @@ impl Account {
         })
     }
 
-    /// The owner of a file.
-    pub(super) fn of_file(path: &Path) -> io::Result<Self> {
-        let about = path.metadata()?;
+    /// The owner of a directory, or the user whose link leads to it.
+    pub(super) fn of_directory(path: &Path) -> io::Result<Self> {
+        let about = pointsman_sys::owner_of(path)?;
         Ok(Self {
             uid: about.uid(),
             gid: about.gid(),

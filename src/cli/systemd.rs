@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, Permissions};
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +10,7 @@ use std::process::Command;
 use pointsman_agent::ServerProcess;
 use pointsman_config::Config;
 use pointsman_decide::view::Status;
+use pointsman_io::replace_file;
 
 use super::args::{CONFIG, Common};
 use super::client;
@@ -64,14 +66,19 @@ pub(super) fn is_main_process(unit: &str, process: &ServerProcess) -> bool {
 }
 
 /// Writes a file that every user can read, under any umask.
+///
+/// A link at that path is replaced and not followed, because the directory may belong to a
+/// database's user. The file survives a power cut: a server without its guard's drop-in would start
+/// although it was replaced.
 pub(super) fn write_public(path: &Path, text: &str) -> Result<(), String> {
     let write = || {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        fs::write(path, text)?;
-        fs::set_permissions(path, Permissions::from_mode(0o644))?;
-        // After a power cut, a server without its guard's drop-in would start although it was
-        // replaced.
-        fs::File::open(path)?.sync_all()
+        let draft = path.with_file_name(format!(".pointsman-draft-{}", std::process::id()));
+        replace_file(path, &draft, 0o600, |file| {
+            file.get_ref()
+                .set_permissions(Permissions::from_mode(0o644))?;
+            file.write_all(text.as_bytes())
+        })
     };
     write().map_err(|why| {
         format!(

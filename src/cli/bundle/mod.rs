@@ -5,8 +5,7 @@ mod certificates;
 mod directory;
 
 use std::collections::BTreeMap;
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs;
 use std::path::{Path, absolute};
 
 use pointsman_base::{Timestamp, plain_text};
@@ -26,6 +25,7 @@ use self::certificates::HostCertificates;
 use self::directory::{HostFile, OperatorDirectory};
 use super::args::{BundleArguments, Common, Output};
 use super::exit::{Done, Exit};
+use super::systemd::write_public;
 use super::text::{complain, print, print_json};
 
 const INVENTORY_EXAMPLE: &str = "\
@@ -265,10 +265,9 @@ fn write_beside(directory: &Path, name: &str, text: &str, is_public: bool) -> Re
         return Ok(());
     }
 
-    write_private(&path, text.as_bytes())?;
     if is_public {
-        fs::set_permissions(&path, Permissions::from_mode(0o644))
-            .map_err(|why| format!("cannot write {}: {why}", path.display()))?;
+        write_public(&path, text)
+    } else {
+        write_private(&path, text.as_bytes())
     }
-    Ok(())
 }

@@ -247,7 +247,7 @@ impl<'a> Preparation<'a> {
         let directory = directory.filter(|it| it.is_dir());
         let path = directory.map_or(main.to_owned(), |it| it.join("zz-pointsman.cnf"));
 
-        let owner = Account::of_file(&path.with_file_name(""));
+        let owner = Account::of_directory(&path.with_file_name(""));
         let owner = owner.map_err(|why| format!("{}: {why}", path.display()))?;
         let earlier = match owner.run(|| fs::read_to_string(&path)).flatten() {
             Err(why) if why.kind() == std::io::ErrorKind::NotFound => String::new(),

@@ -13,6 +13,7 @@ use pointsman_io::replace_file;
 use pointsman_latency::{Map, MapError};
 
 use super::file_stamps::stamp;
+use crate::owner::as_owner_above;
 
 /// The largest map that is read: about twelve million groups with five regions.
 const SIZE_MAX: u64 = 1 << 30;
@@ -45,14 +46,20 @@ pub fn read_latency_map(path: &Path) -> Result<Map, MapUnusable> {
 /// # Errors
 /// The file cannot be written. The previous file is then unchanged.
 pub fn write_latency_map(path: &Path, map: &Map) -> io::Result<()> {
-    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let mut draft = path.clone().into_os_string();
-    draft.push(format!(".{}.new", std::process::id()));
-    replace_file(&path, draft.as_ref(), 0o666, |file| {
-        if let Ok(about) = fs::metadata(&path) {
-            file.get_ref().set_permissions(about.permissions())?;
+    as_owner_above(path, |path| {
+        let mut path = path.to_owned();
+        if path.is_symlink() {
+            path = fs::canonicalize(&path).unwrap_or(path);
         }
-        write!(file, "{map}")
+
+        let mut draft = path.clone().into_os_string();
+        draft.push(format!(".{}.new", std::process::id()));
+        replace_file(&path, draft.as_ref(), 0o666, |file| {
+            if let Ok(about) = fs::metadata(&path) {
+                file.get_ref().set_permissions(about.permissions())?;
+            }
+            write!(file, "{map}")
+        })
     })
 }
 

@@ -30,6 +30,7 @@ mod load;
 mod locate;
 mod log;
 mod open_files;
+mod owner;
 mod previous_zone;
 mod read;
 mod reload;
@@ -66,6 +67,7 @@ pub use load::{
 pub use locate::{config_at_start, control_socket};
 pub use log::{LogFormat, flush as flush_log, start as start_logging};
 pub use open_files::OpenFiles;
+pub use owner::{as_owner, owner_of};
 pub use reload::{Review, load_to_reload, load_to_roll_back, reload_world};
 pub use reload_guard::{HazardFinding, HazardVerdict};
 pub use saved::Saved;

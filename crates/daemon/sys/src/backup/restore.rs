@@ -11,6 +11,10 @@ use pointsman_config::Config;
 
 use super::{FILES, KEYS, LOCK, STORE, entries, failed, key_directories};
 use crate::keys::{KeyDirectory, files};
+use crate::owner::{as_owner, as_owner_above};
+
+/// The directory for the unpacked backup, in the state directory.
+const UNPACKED: &str = "restore.new";
 
 /// A backup that is unpacked next to the state. No daemon can start while this exists.
 #[derive(Debug)]
@@ -41,7 +45,7 @@ impl<'a> Restoration<'a> {
 
         let restoration = Self {
             config,
-            unpacked: state.join("restore.new"),
+            unpacked: state.join(UNPACKED),
             _lock: lock,
         };
         restoration.discard();
@@ -95,7 +99,8 @@ impl<'a> Restoration<'a> {
     /// A file cannot be written.
     pub fn apply(self, now: Timestamp) -> Result<Vec<String>, String> {
         let state = self.config.state_directory();
-        let aside = state.join(now.strftime("replaced-%Y%m%dT%H%M%S%.3fZ").to_string());
+        let replaced = PathBuf::from(now.strftime("replaced-%Y%m%dT%H%M%S%.3fZ").to_string());
+        let aside = state.join(&replaced);
         let mut notes = Vec::new();
         for (name, directory) in key_directories(self.config, &self.unpacked)? {
             let name = Path::new(KEYS).join(name);
@@ -106,14 +111,20 @@ impl<'a> Restoration<'a> {
             )?);
         }
 
+        let rename = |from: &Path, to: &Path| {
+            as_owner(state, |state| {
+                std::fs::rename(state.join(from), state.join(to))
+            })
+        };
         for name in FILES.into_iter().chain([STORE]) {
             let path = state.join(name);
             if path.exists() {
                 files::make_directory(&aside)?;
-                std::fs::rename(&path, aside.join(name)).map_err(failed("move", &path))?;
+                rename(name.as_ref(), &replaced.join(name)).map_err(failed("move", &path))?;
             }
             if self.unpacked.join(name).exists() {
-                std::fs::rename(self.unpacked.join(name), &path).map_err(failed("write", &path))?;
+                rename(&Path::new(UNPACKED).join(name), name.as_ref())
+                    .map_err(failed("write", &path))?;
             }
         }
 
@@ -130,7 +141,7 @@ impl<'a> Restoration<'a> {
 
     fn discard(&self) {
         // The directory may not exist, and the next restore removes what is left.
-        let _ = std::fs::remove_dir_all(&self.unpacked);
+        let _ = as_owner_above(&self.unpacked, |path| std::fs::remove_dir_all(path));
     }
 }
 
@@ -164,7 +175,7 @@ fn restore_keys(backup: &Path, target: &Path, aside: &Path) -> Result<Option<Str
     let _locked = KeyDirectory::lock(target)?;
     for file in KeyDirectory::files(target)? {
         copy(&file, aside)?;
-        std::fs::remove_file(file.path()).map_err(failed("move", &file.path()))?;
+        files::remove(&file.path()).map_err(failed("move", &file.path()))?;
     }
 
     KeyDirectory::files(backup)?
@@ -175,7 +186,9 @@ fn restore_keys(backup: &Path, target: &Path, aside: &Path) -> Result<Option<Str
 
 /// A key directory can be on another file system, so its files cannot be renamed.
 fn copy(file: &std::fs::DirEntry, directory: &Path) -> Result<(), String> {
-    let content = std::fs::read(file.path()).map_err(failed("read", &file.path()))?;
+    // The daemon's user gets the copy, so root must not read more than that user can.
+    let content = as_owner_above(&file.path(), |path| std::fs::read(path));
+    let content = content.map_err(failed("read", &file.path()))?;
     write(&directory.join(file.file_name()), &content)
 }
 

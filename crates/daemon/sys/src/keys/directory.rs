@@ -148,7 +148,7 @@ impl KeyDirectory {
             .filter(|key| ring.keys.iter().all(|kept| kept.tag != key.tag))
         {
             let file = key_file(&self.path, gone.algorithm, gone.tag);
-            std::fs::remove_file(&file)
+            files::remove(&file)
                 .map_err(|why| format!("cannot delete {}: {why}", file.display()))?;
         }
 

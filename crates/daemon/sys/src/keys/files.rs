@@ -2,50 +2,35 @@
 //! at all.
 
 use std::fs::{File, OpenOptions, Permissions};
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{
-    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
 };
 use std::path::Path;
 
 use pointsman_io::replace_file;
+
+use crate::owner::{as_owner, as_owner_above};
 
 /// Largest file that is read. Keys and their state are far smaller.
 const OCTETS_MAX: u64 = 1024 * 1024;
 pub(super) const FILE_MODE: u32 = 0o600;
 pub(super) const DIRECTORY_MODE: u32 = 0o700;
 
-/// Creates a directory that only its owner may enter. If root creates it, it is given to the owner
+/// Creates a directory that only its owner may enter. If root creates it, it belongs to the owner
 /// of the directory above.
 pub(crate) fn make_directory(path: &Path) -> Result<(), String> {
     if path.is_dir() {
         return Ok(());
     }
 
-    // The nearest existing directory determines the owner. The last ancestor of a relative path is
-    // the empty one.
-    let there = |above: &&Path| above.is_dir() || above.as_os_str().is_empty();
-    let around = path
-        .ancestors()
-        .find(there)
-        .filter(|around| !around.as_os_str().is_empty());
-    let around = around.unwrap_or(Path::new("."));
-    let failed = |why: std::io::Error| format!("cannot make {}: {why}", path.display());
-    let made: Vec<_> = path.ancestors().take_while(|above| !there(above)).collect();
-    for directory in made.into_iter().rev() {
-        match std::fs::DirBuilder::new()
+    let made = as_owner(path, |path| {
+        std::fs::DirBuilder::new()
+            .recursive(true)
             .mode(DIRECTORY_MODE)
-            .create(directory)
-        {
-            Err(why) if why.kind() != std::io::ErrorKind::AlreadyExists => return Err(failed(why)),
-            _ => {}
-        }
-
-        let directory = File::open(directory).map_err(failed)?;
-        give_to_owner_of(around, &directory)?;
-    }
-
-    Ok(())
+            .create(path)
+    });
+    made.map_err(|why| format!("cannot make {}: {why}", path.display()))
 }
 
 /// Refuses a directory in which other users could replace keys.
@@ -133,53 +118,39 @@ fn read_all(file: File, path: &Path) -> Result<Vec<u8>, String> {
 
 /// Writes a file that only its owner may read. After a crash it is either complete or unchanged.
 pub(crate) fn write(path: &Path, octets: &[u8]) -> Result<(), String> {
-    let failed = |why: std::io::Error| format!("cannot write {}: {why}", path.display());
-    let (home, name) = match (path.parent(), path.file_name()) {
-        (Some(home), Some(name)) => (home, name),
-        _ => return Err(format!("{} is not a file's name", path.display())),
-    };
-    let mut beside = name.to_owned();
-    beside.push(".new");
-    replace_file(path, &home.join(beside), FILE_MODE, |file| {
-        // The umask may have removed permissions of the owner.
-        file.get_ref()
-            .set_permissions(Permissions::from_mode(FILE_MODE))?;
-        give_to_owner_of(home, file.get_ref()).map_err(std::io::Error::other)?;
-        file.write_all(octets)
-    })
-    .map_err(failed)
+    let written = as_owner_above(path, |path| {
+        let mut draft = path.as_os_str().to_owned();
+        draft.push(".new");
+        replace_file(path, draft.as_ref(), FILE_MODE, |file| {
+            // The umask may have removed permissions of the owner.
+            file.get_ref()
+                .set_permissions(Permissions::from_mode(FILE_MODE))?;
+            file.write_all(octets)
+        })
+    });
+    written.map_err(|why| format!("cannot write {}: {why}", path.display()))
+}
+
+pub(crate) fn remove(path: &Path) -> std::io::Result<()> {
+    as_owner_above(path, |path| std::fs::remove_file(path))
 }
 
 /// Opens the empty file that serves as lock.
 pub(crate) fn lock_file(path: &Path) -> Result<File, String> {
-    let failed = |why: std::io::Error| format!("cannot open {}: {why}", path.display());
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(FILE_MODE)
-        .open(path);
-    let file = file.map_err(failed)?;
-    if let Some(home) = path.parent() {
-        give_to_owner_of(home, &file)?;
-    }
+    let opened = as_owner_above(path, |path| {
+        OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(FILE_MODE)
+            .open(path)
+    });
 
-    Ok(file)
-}
-
-/// Gives a file that root created to the owner of its directory, which is the daemon's user.
-fn give_to_owner_of(directory: &Path, file: &File) -> Result<(), String> {
-    if !rustix::process::geteuid().is_root() {
-        return Ok(());
-    }
-
-    let failed = |why: std::io::Error| {
-        format!(
-            "cannot give a file in {} to its owner: {why}",
-            directory.display()
-        )
+    // A daemon that ran as root has left a lock of its own. Reading is enough to lock a file.
+    let opened = match opened {
+        Err(why) if why.kind() == ErrorKind::PermissionDenied && path.is_file() => File::open(path),
+        opened => opened,
     };
-    let owner = std::fs::metadata(directory).map_err(failed)?;
-    fchown(file, Some(owner.uid()), Some(owner.gid())).map_err(failed)
+    opened.map_err(|why| format!("cannot open {}: {why}", path.display()))
 }

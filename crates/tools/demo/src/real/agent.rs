@@ -1,8 +1,10 @@
 //! `pointsman agent` on the host of one PostgreSQL server. It makes that server a standby again.
 
+use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use pointsman_sys::as_owner;
 use tokio::net::TcpStream;
 
 use super::program::{Program, command};
@@ -35,9 +37,14 @@ impl Agent {
             .is_ok_and(|file| file.permissions().mode() & 0o001 == 0);
         if is_private && tools.run_as.is_some() {
             program = home.join("pointsman");
-            std::fs::copy(OWN_PROGRAM, &program)
-                .and_then(|_| std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)))
-                .map_err(|why| format!("{}: {why}", program.display()))?;
+            let copied = File::open(OWN_PROGRAM).and_then(|mut own| {
+                as_owner(home, |home| {
+                    let mut copy = File::create(home.join("pointsman"))?;
+                    copy.set_permissions(PermissionsExt::from_mode(0o755))?;
+                    std::io::copy(&mut own, &mut copy)
+                })
+            });
+            copied.map_err(|why| format!("{}: {why}", program.display()))?;
         }
 
         let mut agent = command(&program, tools.run_as);

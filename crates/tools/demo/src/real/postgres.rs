@@ -16,6 +16,7 @@ use pointsman_base::SecretRef;
 use pointsman_config::{HostPort, PostgresTls};
 use pointsman_io::postgres::{Login, Session, SqlFailure};
 use pointsman_io::{Clock, Contact, Net};
+use pointsman_sys::as_owner;
 use tokio::sync::Mutex;
 use tokio_postgres::error::SqlState;
 
@@ -64,6 +65,9 @@ ALTER TABLE orders OWNER TO app;";
 const REJOIN_PRIVILEGES: &str = "
 GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
     pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO repl";
+
+/// The file with which an agent asks for a start of its server.
+const START_REQUEST: &str = "start";
 
 /// Both servers and their agents, which end on drop.
 #[derive(Debug)]
@@ -242,7 +246,7 @@ impl Servers {
     /// # Errors
     /// The server does not start.
     pub async fn serve_start_request(&self, region: Region) -> Result<(), String> {
-        if fs::remove_file(self.start_request(region)).is_ok() {
+        if self.remove_start_request(region).is_ok() {
             self.revive(region).await?;
         }
         Ok(())
@@ -259,7 +263,7 @@ impl Servers {
     /// The server does not start.
     pub async fn restore_power(&self, region: Region) -> Result<(), String> {
         // A request from the time without power would start the server a second time.
-        let _ = fs::remove_file(self.start_request(region));
+        let _ = self.remove_start_request(region);
         self.revive(region).await
     }
 
@@ -312,7 +316,6 @@ impl Servers {
         let password = format!("{:032x}", u128::from_ne_bytes(random.expose()));
         let root = self.root();
         fs::DirBuilder::new().mode(0o700).create(&root)?;
-        self.chown_to_server(&root)?;
         for (path, text) in [
             (self.password_file(), password.clone()),
             // Format of the password file (libpq, "The Password File"): host, port, database, user,
@@ -328,6 +331,8 @@ impl Servers {
             self.chown_to_server(&path)?;
         }
 
+        // Last, because the new owner could replace the files with links.
+        self.chown_to_server(&root)?;
         Ok(password)
     }
 
@@ -367,7 +372,13 @@ impl Servers {
     }
 
     fn start_request(&self, region: Region) -> PathBuf {
-        self.home(region).join("start")
+        self.home(region).join(START_REQUEST)
+    }
+
+    fn remove_start_request(&self, region: Region) -> std::io::Result<()> {
+        as_owner(&self.home(region), |home| {
+            fs::remove_file(home.join(START_REQUEST))
+        })
     }
 
     async fn start_agent(&self, region: Region) -> Result<Agent, String> {
@@ -393,15 +404,12 @@ start: [touch, {:?}]
             self.port(region),
             self.start_request(region)
         );
-        let prepare = || {
+        let prepared = as_owner(&home, |home| {
             fs::create_dir_all(home.join("work"))?;
-            fs::write(home.join("database.yaml"), file)?;
-            ["", "work", "database.yaml"]
-                .iter()
-                .try_for_each(|name| self.chown_to_server(&home.join(name)))
-        };
+            fs::write(home.join("database.yaml"), file)
+        });
 
-        prepare().map_err(|why| format!("{}: {why}", home.display()))?;
+        prepared.map_err(|why| format!("{}: {why}", home.display()))?;
         let port = self.agent_ports[region as usize];
         Agent::start(
             (&self.tools, &self.directory),
