@@ -42,7 +42,7 @@ pub(super) fn load(
     for (nth, group) in groups.iter().enumerate() {
         let is_own = nth == 0 && sites.own.is_some();
         let loaded = if is_own {
-            file.check(None)
+            file.check(Some(group[0]))
         } else {
             file.check_elsewhere(group[0])
         };

@@ -80,6 +80,12 @@ pub fn run() -> ExitCode {
         sys::name_site(site.clone());
     }
 
+    // A second daemon must not take the name of the first. A guard must start whatever becomes of
+    // a site on its host.
+    if !matches!(command, Command::Serve { .. } | Command::Guard(_)) {
+        sys::use_site_of_host();
+    }
+
     let is_export = matches!(
         command,
         Command::Convert(_)

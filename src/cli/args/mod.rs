@@ -137,7 +137,8 @@ pub struct Common {
     /// The configuration file.
     #[arg(short, long, global = true, env = CONFIG_VARIABLE, default_value = CONFIG)]
     pub config: PathBuf,
-    /// The name of this site, if several sites share one configuration file.
+    /// The name of this site, if several sites share one configuration file. On a host that runs a
+    /// site, commands find that site's name.
     #[arg(long, global = true, value_name = "NAME", env = SITE_VARIABLE)]
     pub site: Option<String>,
     /// The daemon's control socket; by default the one that the configuration names.

@@ -23,6 +23,7 @@ use super::declared::with_objects;
 use super::environment::{environment, only_observes};
 use super::files::{CONFIG_BYTES_MAX, Files};
 use super::geo::read_world;
+use super::host_site::site_of_host;
 use super::keys::{check_dropped, load_keys, prepare_keys, zones_without_keys};
 use super::read::{ZONE_BYTES_MAX, read};
 use super::secrets::cookie_secrets;
@@ -344,6 +345,9 @@ fn parse_as_written(
 
     let mut environment = environment(files.path());
     environment.site = files.site().map(str::to_owned).or(environment.site);
+    if environment.site.is_none() {
+        environment.site = site_of_host(files.path(), &source, &environment);
+    }
     if purpose != Purpose::Analyse {
         return parse(&environment);
     }
