@@ -201,6 +201,7 @@ impl Detector<'_> {
 
     async fn postgres(&self, address: &HostPort) -> Result<Detected, postgres::SqlFailure> {
         const FACTS: &str = "
+            SET LOCAL search_path = pg_catalog, pg_temp;
             SELECT NOT pg_is_in_recovery(), (SELECT system_identifier FROM pg_control_system()),
                    (SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()),
                    EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE 'Patroni%'),

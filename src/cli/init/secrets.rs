@@ -17,6 +17,10 @@ impl SecretSource for SystemSecrets {
             .expose())
     }
 
+    fn scram_verifier(&self, password: &str) -> String {
+        postgres_protocol::password::scram_sha_256(password.as_bytes())
+    }
+
     fn console_login(&self) -> Result<ConsoleLogin, String> {
         let NewToken { token, sha256 } = new_token()?;
         let expires = Clock.now().wall + LIFETIME;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use pointsman_agent::ServerProcess;
+use pointsman_base::SecretRef;
 use pointsman_bundle::server_settings::{
     ReportedSettings, WAL_LOG_HINTS, WantedSetting, of_postgres,
 };
@@ -13,19 +14,22 @@ use pointsman_config::{PostgresOptions, PostgresTls};
 use pointsman_scaffold::grants::{self, REJOIN_USER, USER};
 use pointsman_scaffold::{REJOIN_PASSWORD, System};
 
-use super::host::Host;
+use super::host::{Host, reveal};
 use super::network::admitted_by;
 use super::plan::InstallPlan;
 use super::server::{
     ADMINISTRATOR_HINT, account_of, administrators_password, as_user, has_agents, keep_copy,
-    pid_file_line, postgres_target, process_of, replace, sql_password,
+    pid_file_line, postgres_target, process_of, replace,
 };
 use super::system::output_of;
 use crate::cli::account::Account;
 
-/// The first two keep the passwords of new roles out of the server's log.
-const SESSION: &str = "-c log_statement=none -c log_min_error_statement=panic \
-     -c log_min_duration_statement=-1 -c password_encryption=scram-sha-256 -c statement_timeout=60s";
+/// The superuser's settings. The search path keeps other roles from having their functions run in
+/// place of the built-in ones (CVE-2018-1058). The next four keep the verifiers of new roles, with
+/// which a weak password could be guessed, out of the server's log and statistics.
+const SESSION: &str = "-c search_path=pg_catalog,pg_temp -c log_statement=none \
+     -c log_min_error_statement=panic -c log_min_duration_statement=-1 \
+     -c pg_stat_statements.track=none -c statement_timeout=60s";
 
 const FACTS: &str = "
     SELECT name, setting FROM pg_settings WHERE name ~ '^(wal_|data_checksums$|hba_file$)'
@@ -85,7 +89,7 @@ impl Psql {
             .env("PGCONNECT_TIMEOUT", "10");
         psql.envs(self.password.iter().map(|it| ("PGPASSWORD", it)));
 
-        // A verbose error would repeat the statement, with its password.
+        // A verbose error would repeat the statement, with its verifier.
         psql.args([
             "-XqAtw",
             "-F",
@@ -164,13 +168,13 @@ impl<'a> Preparation<'a> {
             && self.lacks_role(USER)
         {
             shown += &grants::statements(System::Postgres, None);
-            statements += &grants::statements(System::Postgres, Some(&sql_password(password)?));
+            statements += &grants::statements(System::Postgres, Some(&verifier(password)?));
         }
         if let Some(password) = self.host.secret_file(REJOIN_PASSWORD)
             && self.lacks_role(REJOIN_USER)
         {
             shown += &grants::rejoin(System::Postgres, None);
-            statements += &grants::rejoin(System::Postgres, Some(&sql_password(&password)?));
+            statements += &grants::rejoin(System::Postgres, Some(&verifier(&password)?));
         }
 
         if !statements.is_empty() {
@@ -299,6 +303,23 @@ impl<'a> Preparation<'a> {
             Ok(psql.reload()?)
         });
     }
+}
+
+/// The SCRAM verifier of a password, which the server stores as it is. It also serves `md5` rules in
+/// `pg_hba.conf`, for which the server then uses SCRAM.
+fn verifier(secret: &SecretRef) -> Result<String, String> {
+    let password = reveal(secret)?;
+
+    // The agent's password file has one line for each login.
+    if password.contains(char::is_control) {
+        return Err(format!(
+            "the password in {secret} has a line break or another control character: choose \
+             another one"
+        ));
+    }
+    Ok(postgres_protocol::password::scram_sha_256(
+        password.as_bytes(),
+    ))
 }
 
 fn can_replace(account: &Account, path: &Path) -> bool {

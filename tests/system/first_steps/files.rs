@@ -167,8 +167,12 @@ fn no_file_is_overwritten_and_the_password_is_private() {
         let password = fs::read_to_string(at.join(format).join("db.password")).unwrap();
         assert!(printed.contains("CREATE ROLE") && !printed.contains(password.trim()));
         assert_eq!(
-            succeed(&at.join(format), "stat -c %a $(grep -l -f db.password *)").out,
-            "600\n600\n"
+            succeed(
+                &at.join(format),
+                "stat -c '%a %n' $(grep -l -f db.password *)"
+            )
+            .out,
+            "600 db.password\n"
         );
         let public = succeed(
             &at.join(format),

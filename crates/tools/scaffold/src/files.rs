@@ -88,6 +88,9 @@ pub trait SecretSource {
     /// A self-signed certificate for these names and addresses, and its key, as PEM.
     fn certificate(&self, hosts: Vec<String>) -> Result<[String; 2], String>;
 
+    /// What PostgreSQL stores for a password, with a new salt.
+    fn scram_verifier(&self, password: &str) -> String;
+
     /// A credential for the console.
     fn console_login(&self) -> Result<ConsoleLogin, String>;
 }
@@ -247,7 +250,16 @@ impl Blueprint {
             &own,
             BOTH,
         )];
-        let mut statements = grants::statements(database.system, Some(&own));
+
+        let mut statements = String::new();
+        if database.system == System::Postgres {
+            statements += grants::SUPERUSER_SESSION;
+        }
+        let credential = |password: &str| match database.system {
+            System::Postgres => source.scram_verifier(password),
+            System::Mysql | System::Mariadb | System::Redis => password.to_owned(),
+        };
+        statements += &grants::statements(database.system, Some(&credential(&own)));
         if self.has_agents() {
             let rejoin = password(source)?;
             let readers = if database.system == System::Postgres {
@@ -261,7 +273,7 @@ impl Blueprint {
                 &rejoin,
                 readers,
             ));
-            statements += &grants::rejoin(database.system, Some(&rejoin));
+            statements += &grants::rejoin(database.system, Some(&credential(&rejoin)));
         }
 
         files.push(File::secret(

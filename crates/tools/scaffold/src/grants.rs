@@ -16,6 +16,10 @@ pub const HEARTBEAT_USER: &str = "pointsman_heartbeat";
 /// The user with which an old writer copies and replicates the writer's data.
 pub const REJOIN_USER: &str = "pointsman_rejoin";
 
+/// Begins a file for PostgreSQL's superuser. Otherwise a role that may create objects could have its
+/// own functions run in place of the built-in ones (CVE-2018-1058).
+pub(crate) const SUPERUSER_SESSION: &str = "SET search_path = pg_catalog, pg_temp;\n";
+
 const POSTGRES: &str = "\
 GRANT pg_monitor, pg_signal_backend TO pointsman;
 DO $$ BEGIN
@@ -73,8 +77,9 @@ pub(crate) fn file_name(system: System) -> &'static str {
 
 /// The statements for [`USER`] and [`HEARTBEAT_USER`].
 ///
-/// `password` must need no escapes. Without it the statements are for display, and are invalid so
-/// that pasting them creates no user with a known password.
+/// `password` must need no escapes. For PostgreSQL it is a SCRAM verifier, because
+/// `pg_stat_statements` keeps the text of a statement. Without it the statements are for display,
+/// and are invalid so that pasting them creates no user with a known password.
 pub fn statements(system: System, password: Option<&str>) -> String {
     let password = match password {
         None => format!("[from {PASSWORD}]"),
@@ -101,6 +106,7 @@ pub fn statements(system: System, password: Option<&str>) -> String {
 }
 
 /// The statements for [`REJOIN_USER`], which can read all data and therefore has its own password.
+/// `password` is as for [`statements`].
 pub fn rejoin(system: System, password: Option<&str>) -> String {
     let password = password.map_or_else(
         || format!("[from {REJOIN_PASSWORD}]"),
