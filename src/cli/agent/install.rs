@@ -1,10 +1,10 @@
 //! `agent install`: sets up the agent of the database server on this host. The server keeps
 //! running.
 
-use std::fs::{DirBuilder, File};
+use std::fs::{DirBuilder, File, Permissions};
 use std::io::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 use std::{io, thread};
@@ -14,7 +14,8 @@ use pointsman_config::{Config, DatabaseHost, HostPort, Reached};
 use pointsman_io::{read_secret_now, replace_file};
 use pointsman_sys as sys;
 
-use super::local_server::{ConfiguredServer, LocalServer};
+use super::description;
+use super::local_server::{ConfiguredServer, LocalServer, has_other_port};
 use super::restarts::{ServerRestarts, systemctl_keys};
 use crate::cli::account::Account;
 use crate::cli::args::{AgentInstallation, Common};
@@ -42,7 +43,7 @@ pub(super) fn run(common: &Common, given: &AgentInstallation) -> Done {
 
     let installer = Installer::new(&config, path.with_file_name(""), given).map_err(Exit::No)?;
     installer.write_files().map_err(Exit::No)?;
-    let (host, _) = sys::load_database_host(&installer.file("yaml"))?;
+    let (host, _) = sys::load_database_host(&installer.description())?;
     installer.create_work_directory(&host).map_err(Exit::No)?;
     let done = if given.no_service {
         installer.instructions(&host)
@@ -124,19 +125,19 @@ impl<'a> Installer<'a> {
             .join(format!("agent-{}.{extension}", self.given.name))
     }
 
+    fn description(&self) -> PathBuf {
+        description::path_of(&self.directory, &self.given.name)
+    }
+
     fn write_files(&self) -> Result<(), String> {
         let mut password = self.directory.join(&self.given.password_file);
         if self.server.configured.postgres.is_some() {
             password = self.write_passfile(password)?;
         }
 
-        let path = self.file("yaml");
+        let path = self.description();
         if path.exists() {
-            complain(&format!(
-                "keeping {}; delete it to have it written again\n",
-                path.display()
-            ));
-            return Ok(());
+            return self.update_description(&path);
         }
 
         let restarts = match &self.server.unit {
@@ -146,6 +147,45 @@ impl<'a> Installer<'a> {
         };
         let server = self.server.describe(&self.given.login, &password);
         write_public(&path, &(server + &restarts))
+    }
+
+    /// Follows a server that was upgraded, moved or restored. A file that is invalid, or is about
+    /// another server, is reported later.
+    fn update_description(&self, path: &Path) -> Result<(), String> {
+        let LocalServer {
+            configured,
+            process,
+            unit,
+            ..
+        } = &self.server;
+        let Ok((described, _)) = sys::load_database_host(path) else {
+            return Ok(());
+        };
+        let is_chosen = self.given.data.is_some() || !has_other_port(*process, configured.address);
+        if described.server != *configured.address || !is_chosen {
+            return Ok(());
+        }
+
+        let shown = path.display();
+        let Some(text) = description::corrected(path, &described, *process, unit.as_deref())?
+        else {
+            complain(&format!(
+                "keeping {shown}; delete it to have it written again\n"
+            ));
+            return Ok(());
+        };
+
+        // The file may have a password, so it keeps its owner and its mode.
+        complain(&format!("updating {shown} for the running server\n"));
+        let replaced = path.metadata().and_then(|earlier| {
+            replace_file(path, &self.file("new"), 0o600, |file| {
+                fchown(file.get_ref(), Some(earlier.uid()), Some(earlier.gid()))?;
+                let mode = Permissions::from_mode(earlier.mode() & 0o666);
+                file.get_ref().set_permissions(mode)?;
+                file.write_all(text.as_bytes())
+            })
+        });
+        replaced.map_err(|why| format!("cannot write {shown}: {why}; run this command as root"))
     }
 
     fn write_passfile(&self, password: PathBuf) -> Result<PathBuf, String> {
@@ -181,7 +221,7 @@ impl<'a> Installer<'a> {
             return Err(format!(
                 "{} does not describe {} in {}: correct or delete that file, and repeat this \
                  command",
-                self.file("yaml").display(),
+                self.description().display(),
                 configured.address,
                 data.display()
             ));
@@ -214,7 +254,7 @@ impl<'a> Installer<'a> {
         for (option, path) in self
             .credentials
             .iter()
-            .chain([&("database", self.file("yaml"))])
+            .chain([&("database", self.description())])
         {
             line += &format!(" --{option} {}", quote(&path.to_string_lossy()));
         }

@@ -70,7 +70,7 @@ pub(super) struct LocalServer<'a> {
     pub data: PathBuf,
     /// `None` under Patroni, which stops and starts the server itself.
     pub unit: Option<String>,
-    process: ServerProcess,
+    pub process: ServerProcess,
     program: PathBuf,
 }
 
@@ -148,25 +148,47 @@ impl<'a> LocalServer<'a> {
              cluster: {}\nserver: {}\n{product}work: {}\n",
             literal(self.configured.cluster),
             literal(self.configured.address.to_string()),
-            literal(format!("{}-pointsman", self.data.display()))
+            literal(default_work(&self.data))
         )
     }
+}
+
+/// The directory for saved and unfinished data.
+pub(super) fn default_work(data: &Path) -> PathBuf {
+    format!("{}-pointsman", data.display()).into()
 }
 
 /// The main option file of a MySQL or MariaDB server.
 pub(in crate::cli) fn option_file(process: ServerProcess) -> String {
     const DEBIAN: &str = "/etc/mysql/my.cnf";
-    let line = fs::read_to_string(format!("/proc/{}/cmdline", process.id())).unwrap_or_default();
-    let named = line
-        .split('\0')
-        .find_map(|word| word.strip_prefix("--defaults-file="));
-    named
-        .unwrap_or(if Path::new(DEBIAN).exists() {
-            DEBIAN
-        } else {
-            "/etc/my.cnf"
-        })
-        .to_owned()
+    let usual = if Path::new(DEBIAN).exists() {
+        DEBIAN
+    } else {
+        "/etc/my.cnf"
+    };
+    named_option_file(process).unwrap_or_else(|| usual.to_owned())
+}
+
+/// The option file on the command line of a MySQL or MariaDB server.
+pub(super) fn named_option_file(process: ServerProcess) -> Option<String> {
+    let line = fs::read_to_string(format!("/proc/{}/cmdline", process.id())).ok()?;
+    let mut words = line.split('\0');
+    let named = words.find_map(|word| word.strip_prefix("--defaults-file="))?;
+    Some(named.to_owned())
+}
+
+/// A line of PostgreSQL's `postmaster.pid`, counted from 1.
+pub(in crate::cli) fn pid_file_line(process: ServerProcess, number: usize) -> Option<String> {
+    let path = process.directory()?.join("postmaster.pid");
+    let account = Account::of_process(process.id())?;
+    let text = account.run(|| fs::read_to_string(&path)).flatten().ok()?;
+    Some(text.lines().nth(number - 1)?.trim().to_owned())
+}
+
+/// Whether a PostgreSQL server listens on another port than that of this address. After
+/// `pg_upgradecluster`, the former server still can run in that way.
+pub(in crate::cli) fn has_other_port(process: ServerProcess, address: &HostPort) -> bool {
+    pid_file_line(process, 4).is_some_and(|port| port != address.port.to_string())
 }
 
 fn is_here(address: &HostPort) -> bool {

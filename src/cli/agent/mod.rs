@@ -1,11 +1,13 @@
 //! `agent`: runs workflow stages on the machine that they change.
 
+mod description;
 mod install;
 mod local_server;
 mod restarts;
 mod test;
 
-pub(super) use self::local_server::option_file;
+pub(super) use self::description::manages_other_server;
+pub(super) use self::local_server::{has_other_port, option_file, pid_file_line};
 pub(super) use self::restarts::ServerRestarts;
 
 use std::net::SocketAddr;

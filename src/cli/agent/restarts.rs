@@ -3,6 +3,7 @@
 //! A socket unit runs `systemctl` for the agent. Descriptions from earlier releases run `systemctl`
 //! themselves, which needs a rule for polkit 0.106 or later.
 
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ const RULE_TESTS: u32 = 10;
 /// The units that `systemctl stop` and `systemctl start` get. They include a socket such as
 /// `mariadb.socket`, because a health check's connection would otherwise start the server during a
 /// rejoin.
-fn units_to_stop_and_start(unit: &str) -> [Vec<String>; 2] {
+pub(super) fn units_to_stop_and_start(unit: &str) -> [Vec<String>; 2] {
     let socket = socket_of(unit);
     let state = property(&socket, "UnitFileState").unwrap_or_default();
 
@@ -81,6 +82,14 @@ impl ServerRestarts {
             literal(self.socket())
         );
         format!("stop: [{request}, stop]\nstart: [{request}, start]\n")
+    }
+
+    /// Whether the command `start` of the agent's description uses the socket, and that does not start
+    /// this unit.
+    pub(super) fn controls_other_unit(&self, start: &[String], unit: &str) -> bool {
+        let [_, service, _] = self.files();
+        let text = fs::read_to_string(service).unwrap_or_default();
+        start.contains(&self.socket()) && !text.split_whitespace().any(|word| word == unit)
     }
 
     /// Allows the command `start` of the agent's description, and tests that, which readiness

@@ -34,7 +34,8 @@ fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
     }
 }
 
-/// Returns the message for the operator. After a failure, the units are as they were.
+/// Returns the message for the operator. After a failure, the units are as they were, except that a
+/// guard of another unit stays removed.
 ///
 /// `given_lease`: the value of `--lease`. Without it, the unit follows the configuration.
 pub(super) async fn install(
@@ -62,6 +63,14 @@ pub(super) async fn install(
             .into_iter()
             .zip(own.starter_units(&server)),
     );
+
+    // That guard is not restored after a failure, because its start would start the former server.
+    let is_moved = own.has_other("unit", &server);
+    if is_moved {
+        complain(&format!("removing {} from its former server\n", own.name()));
+        remove_from_former_server(guard, &own).await?;
+    }
+
     let earlier: Vec<_> = installed_files(&own)
         .filter_map(|it| Some((it.clone(), fs::read_to_string(it).ok()?)))
         .collect();
@@ -77,10 +86,11 @@ pub(super) async fn install(
         } else {
             start(&own, &earlier)
         };
-        let undone = undone.map_or_else(
-            |why| format!("could not be undone: {why}"),
-            |()| "was undone".to_owned(),
-        );
+        let undone = match undone {
+            Err(why) => format!("could not be undone: {why}"),
+            Ok(()) if is_moved => format!("was undone, and {server} has no guard"),
+            Ok(()) => "was undone".to_owned(),
+        };
         return Err(format!("{why}\nThe installation {undone}."));
     }
 
@@ -302,6 +312,33 @@ fn withdraw(own: &GuardUnit) -> Result<(), String> {
                 own.name()
             ));
         }
+    }
+    Ok(())
+}
+
+/// Removes a guard whose server has been replaced by one in another unit. The guard's end can kill
+/// only the former server.
+async fn remove_from_former_server(guard: &GuardSettings, own: &GuardUnit) -> Result<(), String> {
+    systemctl(&["stop", &own.name()])?;
+
+    // A guard whose data directory has been deleted no longer starts, and so cannot withdraw.
+    if !own.marker().exists() {
+        guard.delete_record().await.map_err(|why| {
+            format!(
+                "{} is stopped, but promotions may still rely on it, because its record in etcd \
+                 could not be deleted: {why}. Repeat this command",
+                own.name()
+            )
+        })?;
+    }
+
+    let drop_ins = installed_files(own).filter(|it| it.ends_with(own.drop_in_name()));
+    let directories = Vec::from_iter(drop_ins.map(|it| it.with_file_name("")));
+    remove(own)?;
+
+    // A directory that also has drop-ins of the operator stays.
+    for directory in directories {
+        let _ = fs::remove_dir(directory);
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_agent::{GuardSettings, GuardedServer, Supervisor as _, forget};
+use pointsman_agent::{GuardSettings, GuardedServer, ServerProcess, Supervisor as _, forget};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_bundle::guard_identity;
 use pointsman_config::{ClusterKind, Config, Endpoint, EtcdStore, HostPort};
@@ -21,6 +21,7 @@ use pointsman_sys as sys;
 use self::service::Service;
 use super::args::{Common, GuardArguments};
 use super::exit::{Done, Exit};
+use super::systemd::unit_of;
 use super::text::{complain, print_message};
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
@@ -180,6 +181,14 @@ pub(super) fn store_of_guard(
 /// The name of a guard's service.
 pub(super) fn unit_name(cluster: &str, name: &str) -> String {
     units::GuardUnit::new(cluster, name).name()
+}
+
+/// Whether the installed guard belongs to another unit or data directory than this server.
+pub(super) fn watches_other_server(cluster: &str, name: &str, server: ServerProcess) -> bool {
+    let own = units::GuardUnit::new(cluster, name);
+    let has_other_unit = unit_of(&server).is_some_and(|unit| own.has_other("unit", &unit));
+    let data = server.directory();
+    has_other_unit || data.is_some_and(|data| own.has_other("data", &data.to_string_lossy()))
 }
 
 /// Refuses a lease that would end before a server that has just started could be stopped.

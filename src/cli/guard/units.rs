@@ -1,5 +1,6 @@
 //! The systemd units that `--install` writes.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -33,6 +34,14 @@ impl GuardUnit {
 
     pub(super) fn path(&self) -> PathBuf {
         Path::new(DIRECTORY).join(self.name())
+    }
+
+    /// Whether the installed service has this option with another value. The value of a guard that
+    /// is not installed, or lacks the option, does not differ.
+    pub(super) fn has_other(&self, option: &str, value: &str) -> bool {
+        let text = fs::read_to_string(self.path()).unwrap_or_default();
+        let mut commands = text.lines().filter_map(|it| it.strip_prefix("ExecStart="));
+        commands.any(|command| has_other(command, option, value))
     }
 
     pub(super) fn drop_in_name(&self) -> String {
@@ -108,9 +117,31 @@ impl GuardUnit {
     }
 }
 
+fn has_other(command: &str, option: &str, value: &str) -> bool {
+    let start = format!("--{option}=");
+    let word = quoted(&format!("{start}{value}"));
+    command.contains(&start) && !format!("{command} ").contains(&format!(" {word} "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_option_is_compared_as_a_whole() {
+        let command = r#"pointsman guard --unit=db.service "--data=/srv/a b" --name=main"#;
+        for (option, value, differs) in [
+            ("unit", "db.service", false),
+            ("unit", "db2.service", true),
+            ("data", "/srv/a b", false),
+            ("data", "/srv/a", true),
+            ("name", "main", false),
+            ("name", "mai", true),
+            ("site", "fra1", false),
+        ] {
+            assert_eq!(has_other(command, option, value), differs, "{value}");
+        }
+    }
 
     #[test]
     fn names_and_paths_stay_text() {

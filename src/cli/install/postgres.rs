@@ -19,10 +19,11 @@ use super::network::admitted_by;
 use super::plan::InstallPlan;
 use super::server::{
     ADMINISTRATOR_HINT, account_of, administrators_password, as_user, has_agents, keep_copy,
-    pid_file_line, postgres_target, process_of, replace,
+    postgres_target, process_of, replace,
 };
 use super::system::output_of;
 use crate::cli::account::Account;
+use crate::cli::agent::pid_file_line;
 
 /// The superuser's settings. The search path keeps other roles from having their functions run in
 /// place of the built-in ones (CVE-2018-1058). The next four keep the verifiers of new roles, with

@@ -16,6 +16,7 @@ use pointsman_io::{
 
 use super::host::{Host, reveal};
 use crate::cli::account::Account;
+use crate::cli::agent::pid_file_line;
 use crate::cli::systemd::unit_of;
 
 pub(super) const LOGIN_WAIT: Duration = Duration::from_secs(5);
@@ -58,16 +59,6 @@ pub(super) fn process_of(host: &Host, server: &ServerPart) -> Result<ServerProce
 fn is_in_system_service(process: &ServerProcess) -> bool {
     let group = process.control_group().unwrap_or_default();
     unit_of(process).is_some() && !group.iter().any(|it| it == "user.slice")
-}
-
-/// A line of PostgreSQL's `postmaster.pid`, counted from 1.
-pub(super) fn pid_file_line(process: ServerProcess, number: usize) -> Option<String> {
-    let path = process.directory()?.join("postmaster.pid");
-    let text = as_user(&account_of(process).ok()?, &path, || {
-        fs::read_to_string(&path)
-    })
-    .ok()?;
-    Some(text.lines().nth(number - 1)?.trim().to_owned())
 }
 
 /// Whether only root can change a file, or replace a directory that leads to it.

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use pointsman_agent::ServerProcess;
 use pointsman_bundle::{DatabaseKind, GuardPart, ServerPart};
 use pointsman_config::{ClusterKind, DEFAULT_STOP_TIME, EtcdStore, HostPort};
 use pointsman_guard::keys_of_sites;
@@ -15,8 +16,9 @@ use super::network::is_open;
 use super::plan::{Applied, Halt, InstallPlan};
 use super::server::{kind_of, log_in, process_of};
 use super::system::{is_enabled, is_running};
-use crate::cli::guard::{store_of_guard, unit_name};
-use crate::cli::systemd::{DIRECTORY, systemctl, unit_of};
+use crate::cli::agent::{has_other_port, manages_other_server};
+use crate::cli::guard::{store_of_guard, unit_name, watches_other_server};
+use crate::cli::systemd::{DIRECTORY, is_main_process, systemctl, unit_of};
 
 pub(super) fn agent_unit(name: &str) -> String {
     format!("pointsman-agent-{name}.service")
@@ -27,6 +29,59 @@ fn is_current(host: &Host, unit: &str, input: &str) -> bool {
         && is_enabled(unit)
         && is_running(unit)
         && !host.program.is_newer_than(unit)
+}
+
+/// Where the guard or the agent stands in relation to the running server.
+enum Attachment {
+    /// It belongs to that server, or no server runs.
+    Unchanged,
+    /// That server has replaced its own, as after a major upgrade or a restore.
+    Outdated,
+    /// It belongs to another server, and the running one may not be the configured one.
+    Doubtful,
+}
+
+impl Attachment {
+    /// `belongs_elsewhere`: whether the service is set up for another server than this process.
+    fn find(
+        host: &Host,
+        server: &ServerPart,
+        belongs_elsewhere: impl FnOnce(ServerProcess) -> bool,
+    ) -> Self {
+        let Ok(process) = process_of(host, server) else {
+            return Self::Unchanged;
+        };
+        if !belongs_elsewhere(process) {
+            return Self::Unchanged;
+        }
+
+        // During a rejoin, the agent runs a server of its own on a copy of the data.
+        let is_service = is_under_patroni(host, server)
+            || unit_of(&process).is_some_and(|unit| is_main_process(&unit, &process));
+        if is_service && !has_other_port(process, &server.address) {
+            Self::Outdated
+        } else {
+            Self::Doubtful
+        }
+    }
+}
+
+fn is_under_patroni(host: &Host, server: &ServerPart) -> bool {
+    let kind = host.cluster(&server.cluster).map(|(_, it)| &it.kind);
+    matches!(kind, Ok(ClusterKind::Postgres(options)) if options.patroni.is_some())
+}
+
+fn note_doubt(plan: &mut InstallPlan<'_>, unit: &str, server: &ServerPart) {
+    plan.note(format!(
+        "{unit} was left as it is. The running server is not its own, and has another port than \
+         {0} or is not the main process of a unit. Start {0} with `systemctl start`, and repeat \
+         this command.",
+        server.address
+    ));
+}
+
+fn start_or_restart(unit: &str) -> &'static str {
+    if is_running(unit) { "restart" } else { "start" }
 }
 
 /// The options that select the running server.
@@ -59,18 +114,28 @@ pub(super) fn plan_agent<'a>(
         server.address,
         password.map(|it| &it.sha256)
     );
-    if is_current(host, &unit, &input) {
-        return;
-    }
-
-    let verb = if is_running(&unit) {
-        "restart"
-    } else {
-        "start"
+    let attachment = Attachment::find(host, server, |process| {
+        manages_other_server(Path::new(FILES), name, process)
+    });
+    let description = match attachment {
+        Attachment::Unchanged if is_current(host, &unit, &input) => return,
+        Attachment::Unchanged => format!("{} the agent as {unit}", start_or_restart(&unit)),
+        Attachment::Outdated if password.is_none() => {
+            return plan.note(format!(
+                "{unit} still manages the former server. Run `pointsman agent install {name}` \
+                 again, with its `--login` and `--password-file`."
+            ));
+        }
+        Attachment::Outdated => format!("move the agent {unit} to the running server"),
+        Attachment::Doubtful => return note_doubt(plan, &unit, server),
     };
-    plan.add(format!("{verb} the agent as {unit}"), move || {
+
+    plan.add(description, move || {
         // A rejoin stops the server, and a restart of the agent would interrupt that rejoin.
         let options = server_options(host, server, "the agent")?;
+
+        // After an interruption, the description may fit the server while the units do not.
+        host.mark_set_up(&unit, "")?;
 
         // An agent that was set up by hand may have a login of its own.
         if password.is_none() && is_enabled(&unit) {
@@ -110,17 +175,21 @@ pub(super) fn plan_guard<'a>(
         host.config.sites
     );
     let unit = unit_name(&server.cluster, &guard.name);
-    if is_current(host, &unit, &input) {
-        return Ok(());
-    }
-
-    let verb = if is_running(&unit) {
-        "restart"
-    } else {
-        "start"
+    let attachment = Attachment::find(host, server, |process| {
+        watches_other_server(&server.cluster, &guard.name, process)
+    });
+    let description = match attachment {
+        Attachment::Unchanged if is_current(host, &unit, &input) => return Ok(()),
+        Attachment::Unchanged => format!("{} the guard as {unit}", start_or_restart(&unit)),
+        Attachment::Outdated => format!("move the guard {unit} to the running server"),
+        Attachment::Doubtful => {
+            note_doubt(plan, &unit, server);
+            return Ok(());
+        }
     };
+
     plan.add(
-        format!("{verb} the guard as {unit}; the server keeps running"),
+        format!("{description}; the server keeps running"),
         move || {
             let mut command = vec![
                 "guard".to_owned(),
@@ -135,8 +204,7 @@ pub(super) fn plan_guard<'a>(
             if let Some(ca) = &guard.ask_ca {
                 command.push(format!("--ask-ca={}", Path::new(FILES).join(ca).display()));
             }
-            if matches!(&cluster.kind, ClusterKind::Postgres(options) if options.patroni.is_some())
-            {
+            if is_under_patroni(host, server) {
                 let patroni = unit_of(&process_of(host, server)?);
                 command.extend(patroni.map(|unit| format!("--unit={unit}")));
             }

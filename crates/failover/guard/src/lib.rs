@@ -58,6 +58,6 @@ pub use reading::keys_of_sites;
 pub use role::{GuardedRole, ServerPlacement, ServerSighting};
 pub use stored::{
     ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredReport,
-    forgetting,
+    forgetting, unregistering,
 };
 pub use terms::{ASK_MAX, GuardTerms};

@@ -22,6 +22,13 @@ pub const ALLOWED: &str = "allowed";
 /// must end soon, because a snapshot could bring it back.
 pub const ALLOWED_FOR: Duration = Duration::from_secs(30);
 
+/// Deletes the record of one guard in the region with this prefix. A bar stays.
+pub fn unregistering(prefix: &str, name: &str) -> Transaction {
+    Transaction::of([Operation::Delete(Range::key(format!(
+        "{prefix}{RECORDS}{name}"
+    )))])
+}
+
 /// The transaction of `--forget`, for the region with this prefix. `lease` lasts [`ALLOWED_FOR`].
 pub fn forgetting(prefix: &str, lease: i64) -> Transaction {
     Transaction::of([

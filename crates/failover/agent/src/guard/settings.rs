@@ -6,6 +6,7 @@ use std::time::Duration;
 use pointsman_config::{EtcdStore, HostPort};
 use pointsman_guard::{
     ALLOWED_FOR, ASK_MAX, GuardRecord, GuardSetup, GuardTerms, StoredGuards, forgetting,
+    unregistering,
 };
 use pointsman_io::etcd::{Client, below as beginning_with};
 use pointsman_io::web::{Request, send_trusting};
@@ -87,6 +88,18 @@ impl GuardSettings {
                 .remove(&self.name)
                 .map_or(Registration::Absent, Registration::Unverified)
         })
+    }
+
+    /// Deletes the record of a guard that cannot withdraw, so that no promotion relies on it.
+    ///
+    /// # Errors
+    /// etcd cannot be reached.
+    pub async fn delete_record(&self) -> Result<(), String> {
+        let client = Client::connect(&self.store).await?;
+        client
+            .transact(unregistering(&self.below(), &self.name))
+            .await?;
+        Ok(())
     }
 
     /// The prefix of the region's keys.
