@@ -95,14 +95,14 @@ if runs_programs; then
     need util-linux setpriv
 fi
 if runs anycast api bus canary crashes database_patroni demo etcd etcd_status failover failovers first_steps \
-    global_services guard guard_rollback hints logins page partition patroni promotions raft released_databases sites \
-    upgrade_stages; then
+    global_services guard guard_rollback hints install logins page partition patroni promotions raft released_databases \
+    sites upgrade_stages; then
     need etcd-server etcd
     need etcd-client etcdctl
 fi
 if runs api bus canary crashes dashboard database database_patroni database_ready database_risk database_several \
-    database_way_back demo failover failovers first_steps guard guard_rollback guides harness hints logins orders \
-    patroni planned_moves postgres promotions questions ranges released_databases sites switchover truth; then
+    database_way_back demo failover failovers first_steps guard guard_rollback guides harness hints install logins \
+    orders patroni planned_moves postgres promotions questions ranges released_databases sites switchover truth; then
     need $postgresql '/usr/lib/postgresql/1[5-7]/bin/postgres'
 fi
 if runs promotions; then
@@ -115,8 +115,8 @@ if runs crashes database_patroni failovers first_steps logins patroni promotions
     need patroni patroni
     need python3-etcd $modules/etcd
 fi
-if runs canary crashes database_mysql failover_mysql failovers first_steps galera guard hints logins mysql \
-    promotions truth; then
+if runs canary crashes database_mysql failover_mysql failovers first_steps galera guard hints install logins \
+    mysql promotions truth; then
     need mariadb-server mariadbd
     need mariadb-client mariadb
     need mariadb-backup mariadb-backup
@@ -207,8 +207,11 @@ fi
 if runs anycast; then
     need bird2 bird
 fi
-if runs anycast guard guard_rollback operations partial_failure released_databases; then
+if runs anycast guard guard_rollback install operations partial_failure released_databases; then
     need systemd systemd-analyze
+fi
+if runs install; then
+    need dbus-daemon dbus-daemon
 fi
 if runs agents checks; then
     need python3-aiosmtpd $modules/aiosmtpd

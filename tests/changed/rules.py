@@ -144,7 +144,7 @@ DAEMON = [
     Rule("crates/daemon/sites/*", "orders sites"),
     Rule("crates/daemon/store/* crates/daemon/store-protocol/*", "released sites"),
     Rule("crates/daemon/store-session/*", "histories sites"),
-    Rule("crates/daemon/sys/*", "follow included invalid_start upgrade zone_files"),
+    Rule("crates/daemon/sys/*", "follow included install invalid_start upgrade zone_files"),
 ]
 
 TOOLS = [
@@ -158,17 +158,17 @@ TOOLS = [
 ]
 
 COMMAND_LINE = [
-    Rule("src/cli/agent/*", "remote_agents"),
+    Rule("src/cli/agent/*", "install remote_agents"),
     Rule("src/cli/args/*", "manual"),
     Rule("src/cli/backup.rs src/cli/site.rs src/cli/store.rs", "sites"),
     Rule("src/cli/change.rs src/cli/check*.rs src/cli/diff.rs", "changes manual review"),
     Rule("src/cli/convert.rs", "convert"),
     Rule("src/cli/bundle/* src/cli/doctor/* src/cli/init/*", "first_steps"),
-    Rule("src/cli/install/*", "first_steps", covered_by="make outages"),
+    Rule("src/cli/install/*", "first_steps install", covered_by="make outages"),
     Rule("src/cli/evacuation/*", "teams"),
     Rule("src/cli/explain*.rs src/cli/history.rs", "history"),
     Rule("src/cli/geo.rs src/cli/latency.rs", "geo latency"),
-    Rule("src/cli/guard/*", "guard"),
+    Rule("src/cli/guard/*", "guard install"),
     Rule("src/cli/keys.rs", "keys"),
     Rule("src/cli/move_primary/*", "switchover"),
     Rule("src/cli/remote.rs src/cli/api.rs", "api"),

@@ -53,6 +53,7 @@ mod hints;
 mod history;
 mod incidents;
 mod included;
+mod install;
 mod invalid_start;
 mod keys;
 mod kubernetes;

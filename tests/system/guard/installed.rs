@@ -1,4 +1,4 @@
-//! The units of `guard --install` under a user's systemd. `make outages` runs the command itself.
+//! The units of `guard --install` under a user's systemd. The area `install` runs the command.
 
 use std::path::Path;
 use std::process::Command;
