@@ -1430,6 +1430,57 @@ stages:
 }
 
 #[test]
+fn sites_without_a_store_are_warned_of_a_workflow_that_each_would_start() {
+    const TRIGGER: &str = ", when: {region: region-b, turns: [unreachable], for: 10s}";
+    const SCHEDULE: &str = ", schedule: {from: region-b, at: [\"10:00\"]}";
+    const ALONE: &str = "sites: [fra1, ams1]";
+    const SHARED: &str =
+        "sites: [fra1, ams1]\nstore: {etcd: {endpoints: [\"http://127.0.0.1:1\"]}}";
+    const HTTP: &str = "{agent: http, spec: {url: \"http://127.0.0.1:9/\", idempotent: true}}";
+    const EXEC: &str = "{agent: exec, spec: {command: [/bin/true]}}";
+    const WAIT: &str = "{agent: wait, spec: {for: 1s}}";
+    const OUTSIDE: Option<&str> = Some("its stage `s` acts outside the site");
+
+    let only = |stage: &str| format!("stages: {{s: {stage}}}");
+    let dial = |service: &str| only(&format!("{{agent: dial, spec: {{service: {service}}}}}"));
+    let finally = format!("stages: {{w: {WAIT}}}\nfinally: {{s: {EXEC}}}");
+    for (sites, start, stages, expected) in [
+        (ALONE, TRIGGER, only(HTTP), OUTSIDE),
+        (ALONE, TRIGGER, only(EXEC), OUTSIDE),
+        (ALONE, TRIGGER, finally, OUTSIDE),
+        (ALONE, SCHEDULE, only(HTTP), OUTSIDE),
+        (
+            ALONE,
+            TRIGGER,
+            dial("petstore"),
+            Some("`petstore` can differ"),
+        ),
+        (ALONE, SCHEDULE, dial("petstore"), None),
+        (ALONE, TRIGGER, dial("catalogue"), None),
+        (ALONE, TRIGGER, only(WAIT), None),
+        (ALONE, "", only(HTTP), None),
+        (SHARED, TRIGGER, only(HTTP), None),
+        ("sites: [fra1]", TRIGGER, only(HTTP), None),
+    ] {
+        let text = CONFIG
+            .replace("sites: [fra1]", sites)
+            .replace(TRIGGER, start);
+        let loaded = load_with(&format!("version: 1\n{stages}\n"), &config(&text));
+        let found = messages(&loaded);
+        assert!(loaded.is_ok(), "{found:#?}");
+
+        let warning = found
+            .iter()
+            .find(|(_, it)| it.contains("without a shared store"));
+        let fits = match (warning, expected) {
+            (Some((_, message)), Some(expected)) => message.contains(expected),
+            (warning, expected) => warning.is_none() && expected.is_none(),
+        };
+        assert!(fits, "{sites}{start} {stages}: {found:#?}");
+    }
+}
+
+#[test]
 fn what_the_configuration_forbids_is_refused() {
     let flow = "version: 1\nstages:\n  \
                 p: {agent: database, spec: {cluster: petstore, role: writer}}\n  \

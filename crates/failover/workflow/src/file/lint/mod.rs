@@ -28,7 +28,7 @@ pub(super) fn lint(
     diagnostics: &mut Diagnostics,
 ) {
     check_unique_names(workflow, diagnostics);
-    roles::check_single_decider(workflow, config, diagnostics);
+    roles::check_single_decider(workflow, entry, config, diagnostics);
     roles::check_services_follow_writer(workflow, config, diagnostics);
     moves::check_moves(workflow, entry, config, diagnostics);
     order::check_dependencies(workflow, written, config, diagnostics);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use pointsman_base::{Diagnostics, ServiceId};
-use pointsman_config::{Config, Failback, SwitchedBy};
+use pointsman_config::{Config, Failback, SwitchedBy, WorkflowUse};
 
 use crate::{DatabaseOp, DatabaseRole, Op, Plan, Spec, Stage, Workflow};
 
@@ -18,16 +18,21 @@ struct RoleChange<'a> {
 /// that.
 pub(super) fn check_single_decider(
     workflow: &Workflow,
+    entry: &WorkflowUse,
     config: &Config,
     diagnostics: &mut Diagnostics,
 ) {
     let sites_decide_alone = config.sites.len() > 1 && config.store.etcd.is_none();
+    if !sites_decide_alone {
+        return;
+    }
+
     let role_change = workflow
         .stages
         .iter()
         .find(|stage| matches!(stage.spec, Spec::Database { .. } | Spec::Bootstrap(_)));
 
-    if sites_decide_alone && let Some(stage) = role_change {
+    if let Some(stage) = role_change {
         let message = format!(
             "`{}` changes a role, and {} sites share this configuration",
             stage.name,
@@ -38,6 +43,74 @@ pub(super) fn check_single_decider(
              them a store in which they agree (`store: {etcd: …}`), or let one site run the \
              workflow, with a configuration whose `sites` lists it alone",
         );
+    } else {
+        check_automatic_starts(workflow, entry, config, diagnostics);
+    }
+}
+
+/// Warns if sites without a store would each start a workflow whose effects concern them all. This
+/// is no error, because released versions accept it, and a hook may be made for several callers.
+fn check_automatic_starts(
+    workflow: &Workflow,
+    entry: &WorkflowUse,
+    config: &Config,
+    diagnostics: &mut Diagnostics,
+) {
+    let has_trigger = !entry.when.is_empty() || !entry.returns.is_empty();
+    if !has_trigger && entry.schedules.is_empty() {
+        return;
+    }
+
+    let mut stages = workflow.stages.iter().chain(&workflow.finally);
+    let outside = stages.find(|stage| acts_outside_site(&stage.spec));
+    let mut services = workflow.services().into_iter();
+    let switched = services.find(|id| config.services[*id].switched_by == SwitchedBy::Workflow);
+
+    let effect = match (outside, switched) {
+        (Some(stage), _) => format!("its stage `{}` acts outside the site", stage.name),
+        // Unlike a service that follows health, this one does not return when the site's view does.
+        (None, Some(id)) if has_trigger => format!(
+            "their answers for `{}` can differ from then on",
+            config.services.name(id)
+        ),
+        (None, _) => return,
+    };
+    let danger = if has_trigger {
+        "one site's broken link starts the workflow, and a real outage starts it at every site"
+    } else {
+        "the schedule starts the workflow at every site"
+    };
+
+    let message = format!(
+        "{} sites without a shared store each start `{}` on their own, and {effect}",
+        config.sites.len(),
+        workflow.name
+    );
+    diagnostics.warn(&entry.place, message).help(format!(
+        "{danger}: give the sites a store in which they agree (`store: {{etcd: …}}`), or start \
+         the workflow only by hand"
+    ));
+}
+
+/// Whether a stage changes another system. A repeated notification changes nothing.
+fn acts_outside_site(spec: &Spec) -> bool {
+    match spec {
+        Spec::Capacity { .. }
+        | Spec::Database { .. }
+        | Spec::Rejoin { .. }
+        | Spec::Bootstrap(_) => true,
+        Spec::Dial { .. } => false,
+        Spec::Fixed(op) => match op {
+            Op::Approval(_) | Op::Dial(_) | Op::Notify(_) | Op::Wait(_) => false,
+            Op::Bootstrap(_)
+            | Op::Capacity(_)
+            | Op::Database(_)
+            | Op::Exec(_)
+            | Op::Http(_)
+            | Op::Rejoin(_)
+            | Op::Remote(_)
+            | Op::Update(_) => true,
+        },
     }
 }
 
