@@ -56,7 +56,7 @@ SYSTEMS = [
     Rule("crates/failover/agent/src/database/postgres/*", "database database_ready database_risk database_several"),
     Rule("crates/health/*postgres* crates/common/io/src/postgres.rs", "canary database_ready logins postgres"),
     Rule("crates/health/*etcd* tests/common/etcd.rs", "etcd etcd_status hints partition"),
-    Rule("crates/common/io/src/etcd/*", "etcd etcd_status guard_rollback partition"),
+    Rule("crates/common/io/src/etcd/*", "etcd etcd_status guard_rollback partition sites"),
     Rule("crates/*mongodb* crates/common/io/src/bson.rs tests/common/mongodb.py", "mongodb mongodb_real"),
     Rule("crates/*rabbitmq* crates/common/io/src/amqp.rs tests/common/rabbitmq.rs", "rabbitmq"),
     Rule("crates/*kafka* tests/common/kafka.rs tests/kafka/*", "bus kafka", covered_by="make test-long"),

@@ -164,13 +164,13 @@ fn examine_sites(
     };
 
     report.examine(Area::Etcd, || Vec::from_iter(etcd::too_few_members(store)));
-    report.examine(Area::Etcd, || runtime.block_on(failed_members(store)));
+    report.examine(Area::Etcd, || runtime.block_on(examine_members(store)));
     report.examine(Area::Etcd, || {
         installation.ask(|| Ok(etcd::compaction(store, &status()?)))
     });
 }
 
-async fn failed_members(store: &EtcdStore) -> Vec<Diagnosis> {
+async fn examine_members(store: &EtcdStore) -> Vec<Diagnosis> {
     let password = store
         .user
         .as_ref()
@@ -194,11 +194,7 @@ async fn failed_members(store: &EtcdStore) -> Vec<Diagnosis> {
         )];
     }
 
-    pointsman_io::etcd::Client::failed_members(store)
-        .await
-        .iter()
-        .map(|why| etcd::failed_member(why))
-        .collect()
+    etcd::members(&pointsman_io::etcd::Client::census(store).await)
 }
 
 fn examine_failover(common: &Common, installation: &Installation, report: &mut Examination) {

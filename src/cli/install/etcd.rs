@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use pointsman_bundle::EtcdPart;
 use pointsman_bundle::etcd_files::{ADMINISTRATOR, PEER, PEER_CA, SERVER};
-use pointsman_bundle::membership::{JoinFacts, Joining, can_restart};
+use pointsman_bundle::membership::{JoinFacts, Joining, Predecessor, can_restart};
 use pointsman_config::EtcdStore;
 use pointsman_io::Clock;
 use pointsman_io::etcd::{Client, EtcdMember};
 use pointsman_scaffold::ETCD_CA;
 
-use super::etcd_cluster::{self, SeenCluster, as_administrator};
+use super::etcd_cluster::{self, NO_QUORUM, SeenCluster, as_administrator};
+use super::etcd_predecessor;
 use super::etcd_program::EtcdProgram;
 use super::files::ETCD_USER;
 use super::host::{FILES, Host};
@@ -84,6 +85,19 @@ impl<'a> Member<'a> {
             unit_has(ETCD_UNIT, &self.unit()) && !runs_other_program(ETCD_UNIT, &self.program.path);
         let is_up = joining == Joining::Resume && is_running(ETCD_UNIT);
         let is_only_member = self.store.endpoints.len() == 1;
+        let listed = seen.own_member(self.own);
+
+        // Releases up to 0.3.0 added the member, and left its predecessor.
+        let mut predecessors = seen.predecessors();
+        if listed.is_some()
+            && let Some((member, _)) =
+                predecessors.find(|(_, it)| it.predecessor == Some(Predecessor::Abandoned))
+        {
+            plan.add(
+                format!("remove the etcd member {member}, which this site had at another address"),
+                || self.remove_predecessors(),
+            );
+        }
 
         if !is_up {
             plan.add(self.describe(joining), || self.join());
@@ -100,7 +114,10 @@ impl<'a> Member<'a> {
             plan.add(format!("enable {ETCD_UNIT}"), || self.finish_start());
         }
 
-        if joining != Joining::Resume || !self.has_served() {
+        // A host with a new address resumes with its data while it reaches no quorum. This step then
+        // waits, and a later round replaces the member.
+        let may_lack_vote = !is_only_member && listed.is_none_or(|it| it.is_learner);
+        if joining != Joining::Resume || !self.has_served() || may_lack_vote {
             plan.add("let the etcd member vote, once it has the data", || {
                 self.await_vote()
             });
@@ -138,6 +155,7 @@ impl<'a> Member<'a> {
             Joining::Start => "in the cluster that expects it",
             Joining::Add => "as a new member of the cluster",
             Joining::Replace => "in place of its earlier member, whose data is gone",
+            Joining::Succeed => "in place of its member at another address, which is removed",
             Joining::Wait => "once the other members have a quorum",
         };
         format!(
@@ -148,26 +166,47 @@ impl<'a> Member<'a> {
 
     /// Such a member counts towards the size of the quorum.
     fn note_unplanned_members(&self, plan: &mut InstallPlan<'_>, seen: &SeenCluster) {
-        let planned = self.host.manifest().hosts().flat_map(|it| &it.etcd);
-        let planned = Vec::from_iter(planned.map(EtcdPart::peer_url));
-        for member in seen.members.iter().flatten() {
-            if !member.peer_urls.iter().any(|url| planned.contains(url)) {
-                plan.note(format!(
-                    "etcd has the member {} ({}), which the bundle lacks. Run `pointsman uninstall` \
-                     on its host. If that is lost, run here:\n\
-                     env $(cat {ETCDCTL}) etcdctl member remove {:x}",
-                    member.name,
-                    member.peer_urls.join(", "),
-                    member.id
-                ));
+        let planned = self.host.manifest().hosts();
+        let planned = Vec::from_iter(planned.filter_map(|it| Some((&it.name, it.etcd.as_ref()?))));
+        let is_joined = seen.own_member(self.own).is_some();
+
+        let members = seen.members.iter().flatten();
+        for (member, facts) in members.zip(seen.listed.iter().flatten()) {
+            let mut parts = planned.iter().map(|(_, part)| part);
+            if parts.any(|it| member.peer_urls.contains(&it.peer_url())) {
+                continue;
             }
+
+            let fix = match facts.predecessor {
+                Some(Predecessor::Answers) if is_joined => {
+                    "Run `pointsman uninstall` on whichever of the two hosts is outdated."
+                        .to_owned()
+                }
+                // The plan replaces it.
+                Some(_) => continue,
+                None if planned.iter().any(|(name, _)| **name == member.name) => format!(
+                    "Install the newest bundle on the present host of {}, which replaces it.",
+                    member.name
+                ),
+                None => format!(
+                    "Run `pointsman uninstall` on its host. If that is lost, run here, with the \
+                     `etcdctl` of etcd's release:\n\
+                     env $(cat {ETCDCTL}) etcdctl member remove {:x}",
+                    member.id
+                ),
+            };
+            plan.note(format!(
+                "etcd has the member {member}, which the bundle lacks. {fix}"
+            ));
         }
     }
 
     fn see(&self) -> SeenCluster {
-        self.host
-            .runtime
-            .block_on(etcd_cluster::see(&self.store, self.own))
+        etcd_cluster::see_from(self.host, &self.store, self.own)
+    }
+
+    fn remove_predecessors(&self) -> Applied {
+        etcd_predecessor::remove_all(self.host, &self.store, self.own)
     }
 
     fn data(&self) -> PathBuf {
@@ -202,6 +241,20 @@ impl<'a> Member<'a> {
         if seen.client.is_none() && !self.has_data() && is_running(ETCD_UNIT) {
             systemctl(&["stop", ETCD_UNIT])?;
             seen = self.see();
+        }
+
+        if self.joining(&seen) == Joining::Succeed {
+            self.remove_predecessors()?;
+            self.set_data_aside()?;
+
+            // The removed member may have been the leader. If the election takes too long, the
+            // decision below waits.
+            let _ = within(STARTS_WITHIN, || {
+                seen = self.see();
+                (self.joining(&seen) == Joining::Add)
+                    .then_some(())
+                    .ok_or(())
+            });
         }
 
         let joining = self.joining(&seen);
@@ -258,8 +311,8 @@ impl<'a> Member<'a> {
         fs::read_to_string(JOIN).map_or(true, |text| !text.contains(MAY_JOIN))
     }
 
-    /// Adds this host as a learner, which cannot cost the others their quorum.
-    fn add(&self, client: &Client, earlier: Option<&EtcdMember>) -> Result<Vec<EtcdMember>, Halt> {
+    /// Stops the member, and keeps the data of its earlier membership under another name.
+    fn set_data_aside(&self) -> Applied {
         if is_running(ETCD_UNIT) {
             systemctl(&["stop", ETCD_UNIT])?;
         }
@@ -270,6 +323,12 @@ impl<'a> Member<'a> {
             let aside = format!("{}-until-{time}", self.data().display());
             fs::rename(self.data(), &aside).map_err(|why| format!("{aside}: {why}"))?;
         }
+        Ok(())
+    }
+
+    /// Adds this host as a learner, which cannot cost the others their quorum.
+    fn add(&self, client: &Client, earlier: Option<&EtcdMember>) -> Result<Vec<EtcdMember>, Halt> {
+        self.set_data_aside()?;
 
         // etcd refuses a change for some seconds after a member has connected or left.
         let runtime = &self.host.runtime;
@@ -321,13 +380,20 @@ impl<'a> Member<'a> {
             return Ok(());
         }
         self.await_quorum()?;
+        if self.joining(&self.see()) == Joining::Succeed {
+            return Err(Halt::Waits(
+                "the etcd member votes once it has replaced the one at the earlier address"
+                    .to_owned(),
+            ));
+        }
 
         let votes = || {
             let seen = self.see();
             if let (Some(own), Some(client)) = (seen.own_member(self.own), &seen.client)
                 && own.is_learner
             {
-                self.host.runtime.block_on(client.promote_member(own.id))?;
+                let promotion = client.promote_member(&self.store, own.id);
+                self.host.runtime.block_on(promotion)?;
             }
             seen.is_own_healthy()
                 .then_some(())
@@ -357,7 +423,7 @@ impl<'a> Member<'a> {
         let restarted = if self
             .see()
             .listed
-            .is_some_and(|members| can_restart(&members))
+            .is_some_and(|members| members.iter().any(|it| it.is_here) && can_restart(&members))
         {
             self.restart_now()
         } else {
@@ -391,9 +457,9 @@ impl<'a> Member<'a> {
         let connected = within(limit, || {
             self.host.runtime.block_on(Client::connect(&self.store))
         });
-        connected.map(drop).map_err(|_| {
-            Halt::Waits("the set-up of etcd continues once it has a quorum".to_owned())
-        })
+        connected
+            .map(drop)
+            .map_err(|_| Halt::Waits(NO_QUORUM.to_owned()))
     }
 
     fn unit(&self) -> String {

@@ -6,14 +6,18 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pointsman_bundle::EtcdPart;
 use pointsman_bundle::etcd_files::{ADMINISTRATOR, SITE_USER};
-use pointsman_bundle::membership::ListedEtcdMember;
-use pointsman_config::EtcdStore;
+use pointsman_bundle::membership::{ListedEtcdMember, Predecessor};
+use pointsman_config::{EtcdStore, HostPort};
 use pointsman_guard::keys_of_sites;
 use pointsman_io::etcd::messages::{Compare, Expected, Operation, Range, Transaction};
 use pointsman_io::etcd::{Client, EtcdMember, below};
 use pointsman_store_protocol::guards::of_region;
 
 use super::host::Host;
+use super::network::is_here;
+
+/// What a step says while it waits for a quorum.
+pub(super) const NO_QUORUM: &str = "the set-up of etcd continues once it has a quorum";
 
 /// The members, as this host can see them.
 pub(super) struct SeenCluster {
@@ -35,6 +39,13 @@ impl SeenCluster {
         let mut members = self.members.iter().flatten();
         members.find(|it| it.peer_urls.contains(&own.peer_url()))
     }
+
+    /// The members that have this host's name, but another address.
+    pub fn predecessors(&self) -> impl Iterator<Item = (&EtcdMember, &ListedEtcdMember)> {
+        let members = self.members.iter().flatten();
+        let members = members.zip(self.listed.iter().flatten());
+        members.filter(|(_, facts)| facts.predecessor.is_some())
+    }
 }
 
 /// The store, as its user `root` reaches it. This host's member comes last.
@@ -52,7 +63,11 @@ pub(super) fn as_administrator(host: &Host, own: &EtcdPart) -> Result<EtcdStore,
     Ok(store)
 }
 
-pub(super) async fn see(store: &EtcdStore, own: &EtcdPart) -> SeenCluster {
+pub(super) fn see_from(host: &Host, store: &EtcdStore, own: &EtcdPart) -> SeenCluster {
+    host.runtime.block_on(see(store, own, &host.plan().name))
+}
+
+async fn see(store: &EtcdStore, own: &EtcdPart, name: &str) -> SeenCluster {
     let client = Client::connect(store).await.ok();
     let members = match &client {
         Some(client) => client.members().await.ok(),
@@ -75,7 +90,7 @@ pub(super) async fn see(store: &EtcdStore, own: &EtcdPart) -> SeenCluster {
 
     let mut listed = None;
     if let Some(members) = &members {
-        listed = Some(join_all(members.iter().map(|it| examine(store, own, it))).await);
+        listed = Some(join_all(members.iter().map(|it| examine(store, own, name, it))).await);
     }
     SeenCluster {
         members,
@@ -84,7 +99,12 @@ pub(super) async fn see(store: &EtcdStore, own: &EtcdPart) -> SeenCluster {
     }
 }
 
-async fn examine(store: &EtcdStore, own: &EtcdPart, member: &EtcdMember) -> ListedEtcdMember {
+async fn examine(
+    store: &EtcdStore,
+    own: &EtcdPart,
+    name: &str,
+    member: &EtcdMember,
+) -> ListedEtcdMember {
     let alone = EtcdStore {
         endpoints: member
             .client_urls
@@ -93,12 +113,37 @@ async fn examine(store: &EtcdStore, own: &EtcdPart, member: &EtcdMember) -> List
             .collect(),
         ..store.clone()
     };
+    let is_healthy = !alone.endpoints.is_empty() && Client::connect(&alone).await.is_ok();
+
+    let is_here = member.peer_urls.contains(&own.peer_url());
+    let predecessor = if is_here || member.name != name {
+        None
+    } else if answers_elsewhere(store, own, member).await {
+        Some(Predecessor::Answers)
+    } else {
+        Some(Predecessor::Abandoned)
+    };
+
     ListedEtcdMember {
-        is_here: member.peer_urls.contains(&own.peer_url()),
+        is_here,
         has_served: !member.client_urls.is_empty(),
         votes: !member.is_learner,
-        is_healthy: !alone.endpoints.is_empty() && Client::connect(&alone).await.is_ok(),
+        is_healthy,
+        predecessor,
     }
+}
+
+/// Whether the member answers on another host. This host may have kept its earlier address, and its
+/// earlier member may have been restarted with the new address for clients.
+async fn answers_elsewhere(store: &EtcdStore, own: &EtcdPart, member: &EtcdMember) -> bool {
+    for url in &member.client_urls {
+        let is_local =
+            HostPort::of_url(url).is_some_and(|it| it.host == own.client.host || is_here(&it.host));
+        if !is_local && Client::answers_at(store, url).await {
+            return true;
+        }
+    }
+    false
 }
 
 /// Creates a key that ends with the returned lease; `None` if another host has it.

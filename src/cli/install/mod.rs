@@ -6,6 +6,7 @@
 
 mod etcd;
 mod etcd_cluster;
+mod etcd_predecessor;
 mod etcd_program;
 mod files;
 mod host;

@@ -168,7 +168,7 @@ fn plan_member<'a>(
     own: &'a EtcdPart,
 ) -> Result<(), String> {
     let store = as_administrator(host, own)?;
-    let seen = host.runtime.block_on(etcd_cluster::see(&store, own));
+    let seen = etcd_cluster::see_from(host, &store, own);
     let listed = seen.listed.clone().unwrap_or_default();
     let member = seen.own_member(own).map(|it| it.id);
 

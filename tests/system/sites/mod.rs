@@ -14,6 +14,7 @@ mod interrupted;
 pub(crate) mod link;
 mod lost_store;
 mod maintenance;
+mod members;
 mod missed_promotion;
 mod mixed;
 mod orders;

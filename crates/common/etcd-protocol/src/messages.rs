@@ -1,6 +1,8 @@
 //! The part of etcd's protocol that is used here (`etcdserverpb`, version 3).
 #![allow(missing_docs, reason = "etcd's API reference documents these messages")]
 
+use std::fmt;
+
 use prost::{Message, Oneof};
 
 #[derive(Clone, PartialEq, Message)]
@@ -82,6 +84,45 @@ pub struct Found {
 pub struct Compact {
     #[prost(int64, tag = "1")]
     pub revision: i64,
+}
+
+/// A member of a cluster.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct EtcdMember {
+    /// Its ID.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Its name; empty if it was added, and has not started yet.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// Where the other members reach it.
+    #[prost(string, repeated, tag = "3")]
+    pub peer_urls: Vec<String>,
+    /// Where clients reach it; empty until it has been part of a quorum.
+    #[prost(string, repeated, tag = "4")]
+    pub client_urls: Vec<String>,
+    /// It copies the data, and does not vote.
+    #[prost(bool, tag = "5")]
+    pub is_learner: bool,
+}
+
+impl EtcdMember {
+    /// Whether it advertises this URL to clients.
+    pub fn is_at(&self, url: &str) -> bool {
+        let mut advertised = self.client_urls.iter();
+        advertised.any(|it| it.trim_end_matches('/') == url)
+    }
+}
+
+impl fmt::Display for EtcdMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let urls = self.peer_urls.join(", ");
+        if self.name.is_empty() {
+            write!(f, "{:x} ({urls})", self.id)
+        } else {
+            write!(f, "{} ({urls})", self.name)
+        }
+    }
 }
 
 /// The state of a member.

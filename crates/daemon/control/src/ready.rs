@@ -3,6 +3,7 @@
 //! results.
 
 mod stages;
+mod store_doubt;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -12,12 +13,13 @@ use pointsman_agent::{Agents, Guards};
 use pointsman_base::{Mono, SecretRef};
 use pointsman_config::{Config, Reached, RemoteAgent};
 use pointsman_decide::{ChannelTest, Daemon, ReadinessBasis, Setup};
-use pointsman_io::{Clock, Net, etcd};
+use pointsman_io::{Clock, Net};
 use pointsman_log::{info, warn};
 use pointsman_workflow::{Readiness, StageTests};
 use tokio::sync::{Mutex, mpsc};
 
 use self::stages::test_workflows;
+use self::store_doubt::StoreDoubt;
 use super::channels;
 use super::handle::{Handle, TestRequest, WeakHandle};
 use super::rehearsals::{self, TestResults};
@@ -87,8 +89,7 @@ struct Tester {
     logged_blockers: BTreeMap<String, String>,
     stages: StageTests,
     last_connection_test: Option<ConnectionTest>,
-    /// Why etcd may not survive the loss of a region, according to the last connection test.
-    store_doubt: Option<String>,
+    store_doubt: StoreDoubt,
 }
 
 /// What a round reads from the control loop to decide whether to test.
@@ -162,7 +163,15 @@ impl Tester {
 
         let is_full_test = self.is_full_test_due(&setup, basis, began);
         let has_work = is_full_test || !self.requests.is_empty();
-        if !is_first_round_over || !has_work {
+        if !is_first_round_over {
+            return Some(());
+        }
+        if !has_work {
+            let config = Arc::clone(setup.file_config());
+            drop(setup);
+            if self.store_doubt.follow_up(&config, began).await {
+                return to_rehearsals.send(self.take_results(&config)).await.ok();
+            }
             return Some(());
         }
         if is_witness_without_tokens(&setup.config) {
@@ -202,13 +211,17 @@ impl Tester {
             });
         }
 
-        let results = TestResults {
-            config: Arc::downgrade(&config),
+        to_rehearsals.send(self.take_results(&config)).await.ok()
+    }
+
+    /// The newest results, with the requests that they answer.
+    fn take_results(&mut self, config: &Arc<Config>) -> TestResults {
+        TestResults {
+            config: Arc::downgrade(config),
             stages: Arc::new(self.stages.clone()),
-            store_doubt: self.store_doubt.clone(),
+            store_doubt: self.store_doubt.reason(),
             requests: std::mem::take(&mut self.requests),
-        };
-        to_rehearsals.send(results).await.ok()
+        }
     }
 
     /// Whether an operator has requested a test of all workflows, or the last one is outdated.
@@ -275,7 +288,7 @@ impl Tester {
             }
             Some(tokio::join!(
                 channels::test_connections(agents, config),
-                store_doubt(config)
+                StoreDoubt::test(config)
             ))
         };
         let (readiness, connections) = tokio::join!(workflow_test, connection_test);
@@ -356,26 +369,4 @@ fn least_pause(test_duration: Duration, workflow_count: usize, interval: Duratio
     let by_count = (PAUSE_PER_WORKFLOW * workflow_count as u32).min(interval);
     let by_duration = test_duration.clamp(PAUSE_MIN, INTERVAL_WHEN_BLOCKED);
     by_duration.max(by_count)
-}
-
-/// Tests every member of etcd. Returns a warning if members have failed and etcd would lose its
-/// quorum with one more failure. The daemon uses only one member, so it does not otherwise notice
-/// that others have failed.
-async fn store_doubt(config: &Config) -> Option<String> {
-    let store = config.store.etcd.as_ref()?;
-    let member_count = store.endpoints.len();
-    if member_count <= 1 || config.workflows.is_empty() {
-        return None;
-    }
-
-    let failures = etcd::Client::failed_members(store).await;
-    let first = failures.first()?;
-    let survives_another_failure = 2 * (failures.len() + 1) < member_count;
-    if survives_another_failure {
-        return None;
-    }
-
-    Some(format!(
-        "etcd has no member to spare, and one may be in that region: {first}"
-    ))
 }

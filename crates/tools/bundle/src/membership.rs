@@ -11,6 +11,26 @@ pub struct ListedEtcdMember {
     pub votes: bool,
     /// It serves requests now.
     pub is_healthy: bool,
+    /// It has the name of this host, but another address.
+    pub predecessor: Option<Predecessor>,
+}
+
+/// The member that a site had before its address changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Predecessor {
+    /// It answers on another host.
+    Answers,
+    /// No other host answers for it. It is lost, or it runs on this host.
+    Abandoned,
+}
+
+/// Why a predecessor must stay for now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RemovalBlocker {
+    /// It answers on another host, which may be the one that the operator wants to keep.
+    StillAnswers,
+    /// The remaining members would have no quorum.
+    Quorum,
 }
 
 /// What is known on a host.
@@ -43,6 +63,9 @@ pub enum Joining {
     Add,
     /// It has lost its data, and so may have forgotten its votes. It is removed, and added again.
     Replace,
+    /// Its address has changed. It is added once its predecessor has been removed, because two
+    /// members of one site would be lost together.
+    Succeed,
     /// The cluster must first be reachable, with a quorum.
     Wait,
 }
@@ -79,9 +102,34 @@ impl Joining {
             None if facts.has_data && !facts.has_quorum => Self::Resume,
             _ if !facts.has_quorum => Self::Wait,
             Some(_) => Self::Replace,
+            // The only member has all the data, and no peer needs its address.
+            None if facts.has_data && facts.has_served_here && is_only_predecessor(members) => {
+                Self::Resume
+            }
+            None if members.iter().any(|it| it.predecessor.is_some()) => Self::Succeed,
             None => Self::Add,
         }
     }
+}
+
+fn is_only_predecessor(members: &[ListedEtcdMember]) -> bool {
+    matches!(members, [only] if only.predecessor == Some(Predecessor::Abandoned))
+}
+
+/// Why `predecessor`, which is one of `members`, must not be removed now.
+pub fn removal_blocker(
+    members: &[ListedEtcdMember],
+    predecessor: &ListedEtcdMember,
+) -> Option<RemovalBlocker> {
+    if predecessor.predecessor == Some(Predecessor::Answers) {
+        return Some(RemovalBlocker::StillAnswers);
+    }
+
+    // A predecessor that still runs on this host may be what gives the cluster its quorum now.
+    let voters = members.iter().filter(|it| it.votes);
+    let remaining = voters.clone().count() - usize::from(predecessor.votes);
+    let healthy = voters.filter(|it| it.is_healthy && it.predecessor.is_none());
+    (healthy.count() <= remaining / 2).then_some(RemovalBlocker::Quorum)
 }
 
 /// Whether the others have a quorum while this host's member restarts.
@@ -97,7 +145,9 @@ pub fn can_leave(members: &[ListedEtcdMember]) -> bool {
 }
 
 fn healthy_others(members: &[ListedEtcdMember]) -> usize {
-    let counts = |it: &&ListedEtcdMember| it.votes && it.is_healthy && !it.is_here;
+    let counts = |it: &&ListedEtcdMember| {
+        it.votes && it.is_healthy && !it.is_here && it.predecessor.is_none()
+    };
     members.iter().filter(counts).count()
 }
 
@@ -127,8 +177,63 @@ mod tests {
             has_served: true,
             votes: state != 'l',
             is_healthy: state != '-',
+            predecessor: None,
         };
         states.chars().enumerate().map(member).collect()
+    }
+
+    /// The same, but the first member is a predecessor.
+    fn after_move(predecessor: Predecessor, states: &str) -> Vec<ListedEtcdMember> {
+        let mut members = members(states);
+        members[0].is_here = false;
+        members[0].predecessor = Some(predecessor);
+        members
+    }
+
+    #[test]
+    fn a_predecessor_is_removed_unless_it_answers_or_the_quorum_needs_it() {
+        use Predecessor::{Abandoned, Answers};
+        use RemovalBlocker::{Quorum, StillAnswers};
+
+        for (predecessor, states, expected) in [
+            (Abandoned, "-++", None),
+            (Abandoned, "-+++", None),
+            (Abandoned, "-++l", None),
+            (Abandoned, "l++", None),
+            (Abandoned, "+++", None),
+            (Abandoned, "++-", Some(Quorum)),
+            (Abandoned, "-+-", Some(Quorum)),
+            (Abandoned, "-+-l", Some(Quorum)),
+            (Abandoned, "+", Some(Quorum)),
+            (Answers, "+++", Some(StillAnswers)),
+            (Answers, "-++", Some(StillAnswers)),
+        ] {
+            let members = after_move(predecessor, states);
+            let found = removal_blocker(&members, &members[0]);
+            assert_eq!(found, expected, "{predecessor:?} {states}");
+        }
+    }
+
+    #[test]
+    fn a_site_with_a_new_address_is_never_added_beside_its_predecessor() {
+        // The members, and whether the host has its earlier data.
+        for (predecessor, states, has_data, expected) in [
+            (Predecessor::Abandoned, "-++", false, Joining::Succeed),
+            (Predecessor::Abandoned, "-++", true, Joining::Succeed),
+            (Predecessor::Answers, "+++", false, Joining::Succeed),
+            (Predecessor::Abandoned, "-", true, Joining::Resume),
+        ] {
+            let members = after_move(predecessor, states);
+            let facts = JoinFacts {
+                has_data,
+                has_served_here: has_data,
+                has_had_data: has_data,
+                may_found: true,
+                members: Some(&members),
+                has_quorum: true,
+            };
+            assert_eq!(Joining::decide(&facts), expected, "{states} {has_data}");
+        }
     }
 
     #[test]
@@ -156,7 +261,7 @@ mod tests {
             flags in any::<[bool; 8]>(),
         ) {
             let [has_data, has_had_data, may_found, has_quorum, answers, is_here, has_served, has_served_here] = flags;
-            let listed = [ListedEtcdMember { is_here, has_served, votes: true, is_healthy: false }];
+            let listed = [ListedEtcdMember { is_here, has_served, votes: true, is_healthy: false, predecessor: None }];
             let facts = JoinFacts {
                 has_data,
                 has_served_here,
@@ -172,6 +277,7 @@ mod tests {
                 Joining::Resume => prop_assert!(has_data),
                 Joining::Add => prop_assert!(facts.has_quorum && !is_here),
                 Joining::Replace => prop_assert!(facts.has_quorum && !(has_data && has_served_here)),
+                Joining::Succeed => prop_assert!(false, "there is no predecessor"),
                 Joining::Wait => prop_assert!(!facts.has_quorum && !has_data),
             }
         }

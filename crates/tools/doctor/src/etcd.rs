@@ -2,21 +2,70 @@
 
 use pointsman_config::EtcdStore;
 use pointsman_decide::view::Status;
+use pointsman_etcd_protocol::{EtcdCensus, MembershipFault};
 
 use crate::Urgency::{Error, Note, Warning};
 use crate::{Diagnosis, Kind};
 
-/// The finding for a member that serves no linearizable read. The daemon uses one member, and does
-/// not notice this.
-pub fn failed_member(why: &str) -> Diagnosis {
-    let fix = "start that member, or open its port to this site; without it, etcd may not survive \
-               the loss of a region";
-    Diagnosis::new(
-        Error,
-        Kind::EtcdMember,
-        format!("an etcd member does not serve: {why}"),
-        fix,
-    )
+/// The findings about etcd's members. The daemon uses one member, and does not notice the others.
+pub fn members(census: &EtcdCensus) -> Vec<Diagnosis> {
+    let mut found = Vec::new();
+    for fault in census.faults() {
+        let severity = match fault {
+            MembershipFault::Down { .. } | MembershipFault::NoMember { .. } => Error,
+            // `too_few_members` reports this.
+            MembershipFault::FewVoters(_) if census.endpoints.len() < 3 => continue,
+            _ if census.has_member_to_spare() => Warning,
+            _ => Error,
+        };
+        let message = fault.to_string();
+        found.push(Diagnosis::new(
+            severity,
+            Kind::EtcdMember,
+            message,
+            fix(&fault),
+        ));
+    }
+
+    if let Some(Err(why)) = &census.members {
+        found.push(Diagnosis::unchecked(
+            format!("etcd does not list its members: {why}"),
+            "try again; the sites' user must be allowed to run `etcdctl member list`",
+        ));
+    }
+    found
+}
+
+fn fix(fault: &MembershipFault) -> String {
+    match fault {
+        MembershipFault::Down { .. } => {
+            "start that member, or open its port to this site; without \
+                                         it, etcd may not survive the loss of a region"
+                .to_owned()
+        }
+        MembershipFault::NoMember { .. } => "add a member there; with bundles, run `pointsman \
+                                             install` at that site. If the address is outdated, \
+                                             correct `store.etcd.endpoints`"
+            .to_owned(),
+        MembershipFault::Learner(member) => format!(
+            "with bundles, run `pointsman install` on that member's host; otherwise start the \
+             member, and send `etcdctl member promote {:x}` to etcd's leader",
+            member.id
+        ),
+        MembershipFault::Superseded(member) => format!(
+            "with bundles, run `pointsman install` on the present host of {}; otherwise run \
+             `etcdctl member remove {:x}`",
+            member.name, member.id
+        ),
+        MembershipFault::Unlisted(member) => format!(
+            "if that member is gone for good, run `etcdctl member remove {:x}`; otherwise start it, \
+             and add the URL at which this site reaches it to `store.etcd.endpoints`",
+            member.id
+        ),
+        MembershipFault::FewVoters(_) => {
+            "run three members in three places, and list each in `endpoints`".to_owned()
+        }
+    }
 }
 
 /// The simulation assumes that etcd keeps its quorum when a region is lost.

@@ -68,7 +68,7 @@ impl Area {
             Self::Dnssec => "the parent's DS records, or their absence, fit the zone",
             Self::Addresses => "the addresses of every region accept connections",
             Self::Clocks => "the clocks agree",
-            Self::Etcd => "every member serves, and the history is compacted",
+            Self::Etcd => "every member serves and votes, and the history is compacted",
             Self::Workflows => "every workflow could run now",
             Self::Survival => "in a simulation, clients leave any one region that is lost",
         }

@@ -3,31 +3,37 @@
 use pointsman_config::EtcdStore;
 use prost::Message;
 
-use super::messages::{Nothing, Range};
+use super::messages::{EtcdMember, Nothing, Range};
 use super::{Client, EtcdError};
 
 /// The values of `authpb.Permission.Type`.
 const READ: i32 = 0;
 const READ_WRITE: i32 = 2;
 
-/// A member of a cluster.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct EtcdMember {
-    /// Its ID.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Its name; empty if it was added, and has not started yet.
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// Where the other members reach it.
-    #[prost(string, repeated, tag = "3")]
-    pub peer_urls: Vec<String>,
-    /// Where clients reach it; empty until it has been part of a quorum.
-    #[prost(string, repeated, tag = "4")]
-    pub client_urls: Vec<String>,
-    /// It copies the data, and does not vote.
-    #[prost(bool, tag = "5")]
-    pub is_learner: bool,
+/// The part of every response that names the member which has sent it.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Responder {
+    #[prost(message, optional, tag = "1")]
+    header: Option<ResponderHeader>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ResponderHeader {
+    #[prost(uint64, tag = "2")]
+    member_id: u64,
+}
+
+impl Responder {
+    pub fn id(&self) -> u64 {
+        self.header.as_ref().map_or(0, |it| it.member_id)
+    }
+}
+
+/// The part of a member's status that names the leader.
+#[derive(Clone, PartialEq, Message)]
+struct KnownLeader {
+    #[prost(uint64, tag = "4")]
+    id: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -110,8 +116,14 @@ struct KeyPermission {
 impl Client {
     /// The members as the one at `url` knows them. It needs no quorum for that.
     pub async fn members_at(store: &EtcdStore, url: &str) -> Result<Vec<EtcdMember>, EtcdError> {
-        let client = Self::dial(store, url).await.map_err(EtcdError::other)?;
+        let client = Self::dial(store, url).await?;
         client.without_leader().members().await
+    }
+
+    /// Whether a server accepts a connection at `url`, and over TLS has a trusted certificate for
+    /// it. A learner and a member without a quorum pass this test too.
+    pub async fn answers_at(store: &EtcdStore, url: &str) -> bool {
+        Self::dial(store, url).await.is_ok()
     }
 
     /// The members of the cluster.
@@ -133,9 +145,29 @@ impl Client {
     }
 
     /// Lets a learner vote. etcd refuses that until the learner has caught up.
-    pub async fn promote_member(&self, id: u64) -> Result<(), EtcdError> {
-        self.tell("etcdserverpb.Cluster/MemberPromote", MemberId { id })
+    ///
+    /// The request goes to the leader. Any other member would forward it without the login, and the
+    /// leader would refuse it.
+    pub async fn promote_member(&self, store: &EtcdStore, id: u64) -> Result<(), EtcdError> {
+        self.connect_to_leader(store)
+            .await?
+            .tell("etcdserverpb.Cluster/MemberPromote", MemberId { id })
             .await
+    }
+
+    async fn connect_to_leader(&self, store: &EtcdStore) -> Result<Self, EtcdError> {
+        let leader: KnownLeader = self
+            .ask("etcdserverpb.Maintenance/Status", Nothing {})
+            .await?;
+        let members = self.members().await?;
+        let url = members
+            .iter()
+            .find(|it| it.id == leader.id)
+            .and_then(|it| it.client_urls.first())
+            .ok_or_else(|| EtcdError::other("etcd has no leader"))?;
+
+        let opened = Self::open(store, url).await;
+        opened.map_err(|why| EtcdError::other(format!("etcd's leader at {url}: {why}")))
     }
 
     /// Removes a member.

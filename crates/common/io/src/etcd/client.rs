@@ -44,29 +44,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// The error of each member that serves no linearizable read.
-    pub async fn failed_members(store: &EtcdStore) -> Vec<String> {
-        let mut each = Vec::new();
-        for url in &store.endpoints {
-            let member = EtcdStore {
-                endpoints: vec![url.clone()],
-                ..store.clone()
-            };
-            each.push(async move {
-                // The first attempt may meet an election.
-                Self::connect(&member).await.err()?;
-                Self::connect(&member).await.err()
-            });
-        }
-
-        futures_util::future::join_all(each)
-            .await
-            .into_iter()
-            .flatten()
-            .map(String::from)
-            .collect()
-    }
-
     /// Connects to the first member that proves a quorum. Attempts start in the configured order,
     /// slightly staggered, so that the nearest member can be listed first. A failed member is
     /// retried until all members have failed, so that a member that has recovered is used without
@@ -114,39 +91,35 @@ impl Client {
     /// Connects to a member and verifies with a linearizable read that it has a quorum.
     async fn connect_with_quorum(options: &EtcdStore, url: String) -> Result<Self, String> {
         let named = |why: EtcdError| format!("{url}: {why}");
-        let client = Self::dial(options, &url).await?;
-        let token = client.log_in(options).await.map_err(named)?;
-        let client = client.with_token(token);
-
-        let key = format!("{}head", options.prefix).into();
-        client
-            .all(Range {
-                key,
-                end: Vec::new(),
-            })
-            .await
-            .map_err(named)?;
+        let client = Self::open(options, &url).await.map_err(named)?;
+        client.all(head(options)).await.map_err(named)?;
         Ok(client)
     }
 
+    /// Opens a connection, and logs in.
+    pub(super) async fn open(options: &EtcdStore, url: &str) -> Result<Self, EtcdError> {
+        let client = Self::dial(options, url).await?;
+        let token = client.log_in(options).await?;
+        Ok(client.with_token(token))
+    }
+
     /// Opens a connection, without a login.
-    pub(super) async fn dial(options: &EtcdStore, url: &str) -> Result<Self, String> {
-        let named = |why: String| format!("{url}: {why}");
-        let mut endpoint = Channel::from_shared(url.to_owned()).map_err(|why| why.to_string())?;
+    pub(super) async fn dial(options: &EtcdStore, url: &str) -> Result<Self, EtcdError> {
+        let mut endpoint = Channel::from_shared(url.to_owned()).map_err(EtcdError::other)?;
         endpoint = endpoint.connect_timeout(CONNECT_WAIT);
         if url.starts_with("https:") {
             let access = options.access.clone();
             let tls = tokio::task::spawn_blocking(move || tls(&access)).await;
-            let (tls, verifier) = tls.map_err(|why| why.to_string())??;
+            let (tls, verifier) = tls.map_err(EtcdError::other)?.map_err(EtcdError::other)?;
             endpoint = endpoint
                 .tls_config_with_verifier(tls, verifier)
-                .map_err(|why| named(innermost(&why)))?;
+                .map_err(|why| EtcdError::other(innermost(&why)))?;
         }
 
         let connected = tokio::time::timeout(REQUEST_WAIT, endpoint.connect()).await;
-        let channel = connected.map_err(|_| named("no connection in time".to_owned()))?;
+        let channel = connected.map_err(|_| EtcdError::other("no connection in time"))?;
         Ok(Self {
-            channel: channel.map_err(|why| named(innermost(&why)))?,
+            channel: channel.map_err(|why| EtcdError::other(innermost(&why)))?,
             token: None,
             needs_leader: true,
         })
@@ -374,6 +347,14 @@ impl Client {
         }
 
         request
+    }
+}
+
+/// A key that sites and guards may read, and whose linearizable read proves a quorum.
+pub(super) fn head(options: &EtcdStore) -> Range {
+    Range {
+        key: format!("{}head", options.prefix).into(),
+        end: Vec::new(),
     }
 }
 

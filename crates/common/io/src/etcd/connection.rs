@@ -135,15 +135,14 @@ impl Connection {
         tokio::time::sleep(STAGGER * u32::try_from(member).unwrap_or(u32::MAX)).await;
 
         let url = self.store.endpoints[member].as_str().trim_end_matches('/');
-        let client = Client::dial(&self.store, url)
-            .await
-            .map_err(EtcdError::other)?;
+        let named = |why| EtcdError::other(format!("{url}: {why}"));
+        let client = Client::dial(&self.store, url).await.map_err(named)?;
         let client = client.with_token(self.kept().token.clone());
 
         let sent = self
             .send_over(MemberClient { member, client }, request, began)
             .await;
-        sent.map_err(|why| EtcdError::other(format!("{url}: {why}")))
+        sent.map_err(named)
     }
 
     /// Sends a request. Logs in only if there is no token yet, or the member rejects it.
