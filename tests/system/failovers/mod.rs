@@ -29,6 +29,7 @@ mod rejoin;
 mod rejoin_mysql;
 mod rejoin_patroni;
 mod restored;
+mod restored_old_writer;
 mod returned_sessions;
 pub mod returns;
 mod role;

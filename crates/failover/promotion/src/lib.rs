@@ -43,6 +43,7 @@ mod rehearsal;
 pub mod rejoin;
 mod reopen;
 mod request;
+mod restored_server;
 pub mod resync;
 pub mod sentinels;
 mod server_compatibility;
@@ -73,6 +74,7 @@ pub use ready::readiness;
 pub use rehearsal::{RegionGuards, takeovers};
 pub use reopen::{ReopenPlan, ReopenVerdict, reopen};
 pub use request::Request;
+pub use restored_server::{Continuity, PrimaryStart};
 pub use server_compatibility::cannot_follow;
 pub use snapshot::{
     Absence, Concern, ConfiguredSource, Defect, LatePosition, Log, ReportedState, Server, ServerId,

@@ -51,12 +51,12 @@ impl CountedLoss {
                 "An unknown number of transactions of `{cluster}` may be lost: they exist only in \
                  {place}"
             ),
-            count if self.at_least => {
-                format!(
-                    "{count} or more transactions of `{cluster}` are lost: they exist only in \
-                     {place}"
-                )
+            1 if self.at_least => {
+                format!("At least 1 transaction of `{cluster}` is lost: it exists only in {place}")
             }
+            count if self.at_least => format!(
+                "At least {count} transactions of `{cluster}` are lost: they exist only in {place}"
+            ),
             0 => format!("No transaction of `{cluster}` was lost in {place}"),
             1 => format!("1 transaction of `{cluster}` is lost: it exists only in {place}"),
             count => {

@@ -173,6 +173,18 @@ impl GtidSet {
         })
     }
 
+    /// Whether the server with this set lacks transactions of `other` that it committed itself, as
+    /// after a restore. `server`: MySQL's `server_uuid`, or MariaDB's `server_id`.
+    pub fn is_behind_on(&self, server: &str, other: &Self) -> bool {
+        let Self::Mysql(series) = other else {
+            return self.lacks_own(server, other);
+        };
+
+        let mut own = series.clone();
+        own.retain(|name, _| name.starts_with(server));
+        self.lacks(&Self::Mysql(own)) > 0
+    }
+
     /// How many transactions of `other` are missing from this set.
     pub fn lacks(&self, other: &Self) -> u64 {
         match (self, other) {

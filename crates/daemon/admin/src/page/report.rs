@@ -72,7 +72,7 @@ pub fn figures(report: &Report) -> Vec<(&str, String)> {
         let (what, unit) = match key.as_str() {
             "seconds_without_writer" => ("time without a writer", "s"),
             LOST_TRANSACTIONS if execution.losses.iter().any(|loss| loss.at_least) => {
-                ("lost, as counted", "transactions or more")
+                ("lost at least, as counted", "transactions")
             }
             LOST_TRANSACTIONS => ("lost, as counted", "transactions"),
             "lost_bytes_at_least" => ("lost at least", "bytes of the old writer's log"),

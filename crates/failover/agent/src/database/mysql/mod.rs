@@ -17,6 +17,7 @@
 //! server that stops in between accepts no writes, and the next attempt continues from there.
 
 mod changes;
+mod commits;
 mod fence;
 mod follow;
 mod inspect;
@@ -35,9 +36,8 @@ use std::time::Duration;
 
 pub(super) use node::Node;
 
-use pointsman_cluster::GtidSet;
 use pointsman_io::mysql::{MysqlFailure, Product, ServerRole, Source};
-use pointsman_io::{Deadline, Failure};
+use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::{
     ConfiguredSource, Counted, Defect, FenceRecord, Log, ReportedState, Stream, Stuck, WriteRole,
 };
@@ -234,7 +234,10 @@ impl ServerSession for Node {
 
     async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver> {
         self.current(task).await?;
-        Ok(self.log().as_cut().unwrap_or_default())
+        Ok(TookOver {
+            written_until: Some(Clock.now().wall.as_microsecond()),
+            ..self.log().as_cut().unwrap_or_default()
+        })
     }
 
     async fn admit(&mut self, task: Task<'_>, entry: &WriterEntry<'_>) -> CallResult<Vec<String>> {
@@ -253,27 +256,8 @@ impl ServerSession for Node {
         changes::prove(self, task, entry).await
     }
 
-    async fn count(&mut self, _: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
-        let read = if self.state.product == Product::Mysql {
-            GtidSet::mysql
-        } else {
-            GtidSet::mariadb
-        };
-        let odd = || {
-            MysqlFailure::from(Failure::malformed(
-                "the record of the promotion has no valid GTIDs",
-            ))
-        };
-
-        // The server is not read again: a replica may have got more from the writer since the cut.
-        let transactions = read(&cut.snapshot)
-            .ok_or_else(|| no_answer(odd()))?
-            .lacks(&self.state.received);
-        Ok(Counted {
-            transactions,
-            bytes: None,
-            exact: !cut.late,
-        })
+    async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
+        commits::beyond(self, task, cut).await.map_err(no_answer)
     }
 
     async fn follow(

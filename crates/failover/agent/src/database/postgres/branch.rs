@@ -160,6 +160,8 @@ impl Recorder {
                     CREATE SCHEMA pointsman;
                 END IF;
                 cut := cut || jsonb_build_object('position', pg_last_wal_replay_lsn() - '0/0');
+                cut := cut || jsonb_strip_nulls(jsonb_build_object('written_until',
+                    (extract(epoch FROM pg_last_xact_replay_timestamp()) * 1000000)::bigint));
                 EXECUTE format('COMMENT ON SCHEMA pointsman IS %L', cut);
             END $$";
         let recording = async {

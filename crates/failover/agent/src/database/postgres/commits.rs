@@ -2,7 +2,7 @@
 //! promotion.
 
 use pointsman_io::postgres::SqlFailure;
-use pointsman_promotion::{Counted, RejoinStage};
+use pointsman_promotion::{Continuity, Counted, PrimaryStart, RejoinStage};
 use pointsman_workflow::TookOver;
 
 use super::node::Node;
@@ -21,19 +21,18 @@ const PREPARED_AT: &str = "(extract(epoch FROM prepared) * 1000000)::bigint";
 
 /// The transactions that the server has now.
 pub(super) async fn cut(node: &Node, task: Task<'_>) -> CallResult<TookOver> {
+    // The time of a replayed commit is from the old writer's clock, like that of its start.
+    const NOW: &str = "
+        SELECT txid_current_snapshot()::text,
+               (extract(epoch FROM CASE WHEN pg_is_in_recovery()
+                                        THEN coalesce(pg_last_xact_replay_timestamp(), pg_postmaster_start_time())
+                                        ELSE clock_timestamp() END) * 1000000)::bigint";
     let read = async {
-        let snapshot = node
-            .session
-            .row(
-                "SELECT txid_current_snapshot()::text",
-                &[],
-                task.statement(),
-            )
-            .await?
-            .get(0);
+        let row = node.session.row(NOW, &[], task.statement()).await?;
         let mut cut = TookOver {
             position: node.facts.replayed.into(),
-            snapshot,
+            snapshot: row.get(0),
+            written_until: row.get(1),
             timeline: Some(node.facts.timeline),
             ..TookOver::default()
         };
@@ -104,31 +103,83 @@ pub(super) async fn find_open(
     Ok(())
 }
 
+/// The first transaction id and the position from which a server's log may differ from a cut.
+struct Divergence {
+    first_id: i64,
+    position: u64,
+    continuity: Continuity,
+}
+
+/// Finds where a server has left the log of a cut. That is the end of the cut, unless the server was
+/// restored from an older copy.
+async fn divergence(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Divergence, SqlFailure> {
+    // A start writes no checkpoint after a clean shutdown, whose own has at most 160 bytes. Crash
+    // recovery ends with a checkpoint, and only a page header can precede that.
+    const START: &str = "
+        SELECT txid_snapshot_xmax($1::text::txid_snapshot),
+               (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint,
+               coalesce(recovered - '0/0'::pg_lsn,
+                        CASE WHEN is_of_start THEN checkpoint_lsn - '0/0'::pg_lsn + 160 END)::bigint,
+               CASE WHEN is_of_start
+                    THEN split_part(next_xid, ':', 1)::bigint * 4294967296 + split_part(next_xid, ':', 2)::bigint END
+          FROM pg_control_checkpoint(), pg_last_wal_replay_lsn() AS recovered,
+               LATERAL (SELECT coalesce(redo_lsn - recovered BETWEEN 0 AND 64,
+                                        checkpoint_time <= pg_postmaster_start_time()) AS is_of_start) AS checkpoint";
+    let row = node
+        .session
+        .row(START, &[&cut.snapshot], task.statement())
+        .await?;
+    let next_id = row.get(0);
+    let start = PrimaryStart {
+        at: row.get(1),
+        position: row.get::<_, Option<i64>>(2).map(i64::unsigned_abs),
+        first_id: row.get(3),
+    };
+
+    let was_fenced = task.op.owed.as_ref().is_some_and(|owed| owed.undone);
+    let continuity = if node.facts.in_recovery {
+        Continuity::Continues
+    } else {
+        start.continuity(cut, next_id, was_fenced)
+    };
+
+    let mut divergence = Divergence {
+        first_id: next_id,
+        position: cut.position,
+        continuity,
+    };
+    if continuity == Continuity::Restored {
+        divergence.first_id = start.first_id.unwrap_or(next_id);
+        divergence.position = start.position.unwrap_or(cut.position);
+    }
+    Ok(divergence)
+}
+
 /// Counts what a replaced server has committed or prepared beyond a cut. Pointsman's fence records
-/// and heartbeats are no loss.
+/// and heartbeats are no loss. The caller completes the count with [`Counted::given`].
 pub(super) async fn beyond(
     node: &Node,
     task: Task<'_>,
     cut: &TookOver,
-) -> Result<Counted, SqlFailure> {
+) -> Result<(Counted, Continuity), SqlFailure> {
     const BEYOND: &str = "
-        WITH range AS (SELECT txid_snapshot_xmax($2::text::txid_snapshot) AS first,
-                              txid_snapshot_xmax(txid_current_snapshot()) AS next)
+        WITH range AS (SELECT $2::bigint AS first, txid_snapshot_xmax(txid_current_snapshot()) AS next)
         SELECT (SELECT count(*)
-                  FROM (SELECT unnest($1::bigint[])
+                  FROM (SELECT xid FROM unnest($1::bigint[]) AS xid WHERE xid < first
                         UNION ALL
                         SELECT generate_series(first, least(next, first + $4::bigint) - 1)) AS late (xid)
                  WHERE CASE WHEN xid < next THEN txid_status(xid) END = 'committed' AND xid NOT IN (SELECT unnest($3::bigint[]))),
                next <= first + $4::bigint, next >= first
           FROM range";
-    let mut own = heartbeats(node, task, cut).await?;
+    let divergence = divergence(node, task, cut).await?;
+    let mut own = heartbeats(node, task, cut, divergence.first_id).await?;
     own.extend(node.record.iter().flat_map(|record| &record.notes.own));
     let open = cut.open.as_deref().unwrap_or_default();
     let row = node
         .session
         .row(
             BEYOND,
-            &[&open, &cut.snapshot, &own, &COUNTED_MAX],
+            &[&open, &divergence.first_id, &own, &COUNTED_MAX],
             task.statement(),
         )
         .await?;
@@ -142,7 +193,9 @@ pub(super) async fn beyond(
     } else {
         None
     };
-    let common = fork.map_or(cut.position, |fork| cut.position.min(fork.into()));
+    let common = fork.map_or(divergence.position, |fork| {
+        divergence.position.min(fork.into())
+    });
 
     // A late cut on a later timeline has a position in the new writer's own log, which says nothing
     // about this one.
@@ -153,24 +206,30 @@ pub(super) async fn beyond(
         bytes: is_comparable.then(|| u64::from(node.facts.received).saturating_sub(common)),
         exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
     };
-    Ok(counted.by_ids(
+    let counted = counted.by_ids(
         cut,
         node.facts.timeline,
         !node.facts.in_recovery,
         row.get(2),
-    ))
+    );
+    Ok((counted, divergence.continuity))
 }
 
 /// The transactions of the heartbeats that may lie beyond a cut. A row that another transaction has
 /// written, as in a restore, proves nothing.
-async fn heartbeats(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Vec<i64>, SqlFailure> {
+async fn heartbeats(
+    node: &Node,
+    task: Task<'_>,
+    cut: &TookOver,
+    first_id: i64,
+) -> Result<Vec<i64>, SqlFailure> {
     const HEARTBEATS: &str = "
         SELECT ARRAY(SELECT transaction_id::bigint FROM pointsman.heartbeat
-                      WHERE transaction_id >= txid_snapshot_xmin($1::text::txid_snapshot)
+                      WHERE transaction_id >= least(txid_snapshot_xmin($1::text::txid_snapshot), $2::bigint)
                         AND transaction_id % 4294967296 = xmin::text::bigint LIMIT 50000)";
     match node
         .session
-        .row(HEARTBEATS, &[&cut.snapshot], task.statement())
+        .row(HEARTBEATS, &[&cut.snapshot, &first_id], task.statement())
         .await
     {
         // Without a readable table, every commit counts.

@@ -285,7 +285,8 @@ impl ServerSession for Node {
     }
 
     async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
-        commits::beyond(self, task, cut).await.map_err(no_answer)
+        let (counted, continuity) = commits::beyond(self, task, cut).await.map_err(no_answer)?;
+        Ok(counted.given(continuity))
     }
 
     /// Pointsman cannot change a server's files, so this only gives advice.

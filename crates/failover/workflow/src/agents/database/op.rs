@@ -208,6 +208,10 @@ pub struct TookOver {
     /// PostgreSQL: the timeline of that log. `None` in release 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<u32>,
+    /// No commit within the cut is later than this, in microseconds since 1970. `None` for Redis,
+    /// and before release 0.3.1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written_until: Option<i64>,
     /// The last promotion in the history of that log. Servers without it were replaced earlier.
     #[serde(default)]
     pub after: Token,

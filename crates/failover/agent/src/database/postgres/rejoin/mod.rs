@@ -251,7 +251,7 @@ async fn inspect(
         )
     };
 
-    let mut lost = commits::beyond(node, task, cut).await.map_err(uncounted)?;
+    let (mut lost, continuity) = commits::beyond(node, task, cut).await.map_err(uncounted)?;
     let files = host.map(|host| (&*host.product.programs, &*host.data));
     if let Some(files) = files
         && lost.exact
@@ -260,6 +260,9 @@ async fn inspect(
         let harmless = analyze::count(node, task, files, cut).await;
         lost.transactions -= harmless.filter(|it| *it <= lost.transactions).unwrap_or(0);
     }
+
+    // Only now, so that a doubt does not make the automatic `ANALYZE` count as a loss.
+    lost = lost.given(continuity);
 
     match inventory::prepared(node, task, files, cut).await {
         Some(names) if names.is_empty() => {}
