@@ -37,3 +37,4 @@ mod stuck;
 mod subscribers;
 mod synchronous;
 mod unequal;
+mod waiting_commits;

@@ -8,7 +8,7 @@ use crate::common::replicated::{
 };
 use crate::common::{PATIENCE, until};
 
-const SETTING: &str = "synchronous_standby_names";
+pub(super) const SETTING: &str = "synchronous_standby_names";
 const MAY_LOWER: &str = "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman;
     GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pointsman";
 

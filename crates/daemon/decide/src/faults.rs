@@ -25,6 +25,7 @@ use pointsman_region::Why;
 
 use self::database::{DatabaseFault, DatabaseFaultKind};
 use self::names::since;
+use crate::databases::{AlertKind, AlertView};
 use crate::situation::Situation;
 use crate::view::{IncidentChoice, IncidentText};
 
@@ -92,6 +93,13 @@ impl Fault<'_> {
             .first()
             .is_some_and(|fault| fault.kind.affects_clients())
             || !self.stuck_services().is_empty()
+    }
+
+    /// Whether the text already has the advice of an alert about one of the databases.
+    fn has_advice_of(&self, alert: &AlertView) -> bool {
+        let mut databases = self.databases.iter();
+        alert.kind == AlertKind::NoWriter
+            && databases.any(|it| it.name() == alert.cluster && it.waits_for_standby())
     }
 
     fn is_empty(&self) -> bool {
@@ -254,7 +262,14 @@ impl Fault<'_> {
             None => repair_servers(region),
         };
         let enable = self.situation.enable_again(&self.services);
-        [repair].into_iter().chain(enable).collect()
+
+        // The checks of an application fail too while its commits wait.
+        let waiting = self.databases.iter().filter(|it| it.waits_for_standby());
+        let mut choices = Vec::from_iter(waiting.filter_map(DatabaseFault::remedy));
+        choices.truncate(list::COMMANDS_MAX);
+        choices.push(repair);
+        choices.extend(enable);
+        choices
     }
 }
 

@@ -69,6 +69,9 @@ pub struct Route {
 pub enum Problem {
     /// No server that answers accepts writes.
     NoWriter,
+    /// The commits of this writer wait for a synchronous standby. The daemon compares rounds to
+    /// find this, and reports it in place of [`Self::NoWriter`].
+    WaitingCommits(usize),
     /// No site reaches a writer, but a standby is connected to one. [`assess`] knows only one site,
     /// so the daemon adds this.
     UnreachableWriter,

@@ -373,6 +373,9 @@ pub struct DatabaseFacts {
     pub fenced: bool,
     /// The server's commits wait for synchronous standbys, too few of which are connected.
     pub commits_wait: bool,
+    /// Writer, while a commit waits for a synchronous standby: a number that grows with each of
+    /// their confirmations. `None` if no commit waits, or the user may not see that.
+    pub awaited_beyond: Option<u64>,
     /// The recent result of this site's test commit.
     pub heartbeat: Option<LinearizableResult>,
     /// The server's timeline, which grows with every promotion.

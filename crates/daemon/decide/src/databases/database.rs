@@ -15,6 +15,7 @@ use super::Successor;
 use super::alerts::Alerts;
 use super::reopen::ReopenAttempts;
 use super::session_schedule::SessionSchedule;
+use super::waiting_commits::Confirmations;
 
 /// The state of one database. Servers are identified by their position in the configuration.
 #[derive(Debug)]
@@ -32,6 +33,7 @@ pub(crate) struct Database {
     probed: Vec<ProbedServer>,
     /// What the servers have answered in that round.
     views: Arc<[NodeView]>,
+    confirmations: Confirmations,
     /// The regions whose servers answer only other sites.
     hidden: BTreeMap<String, HiddenRegion>,
     /// For each region, since when only other sites have had any reply from it. A refused
@@ -136,6 +138,7 @@ impl Database {
             reopen_attempts: None,
             probed: Vec::new(),
             views: Arc::default(),
+            confirmations: Confirmations::default(),
             hidden: BTreeMap::new(),
             cut_off_since: BTreeMap::new(),
             wrote_at: None,
@@ -161,6 +164,16 @@ impl Database {
 
     pub(crate) fn topology(&self) -> Topology<'_> {
         Topology::new(&self.scope.op, &self.views)
+    }
+
+    /// The only writer, if its commits wait for a synchronous standby that is not connected, or
+    /// that has stopped confirming them. A writer whose own disk fails is another fault.
+    pub(crate) fn writer_with_waiting_commits(&self) -> Option<usize> {
+        let topology = self.topology();
+        let writer = topology
+            .waiting_writer()
+            .or(self.confirmations.stalled_writer())?;
+        (!topology.facts(writer)?.cannot_commit()).then_some(writer)
     }
 
     /// Whether a standby or another site reaches a writer that does not answer this site.
@@ -220,7 +233,10 @@ impl Database {
     }
 
     /// Takes the newest round that the model trusts.
-    pub(super) fn take_round(&mut self, views: Arc<[NodeView]>) {
+    pub(super) fn take_round(&mut self, views: Arc<[NodeView]>, now: Mono) {
+        let topology = Topology::new(&self.scope.op, &views);
+        self.confirmations.take_round(topology, now);
+
         self.views = views;
         self.probed = self.probed_servers();
     }

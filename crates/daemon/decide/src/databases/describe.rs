@@ -11,7 +11,9 @@ use super::{AlertKind, Problem};
 pub(crate) fn impact(database: &Database, problem: &Problem) -> String {
     let cluster = &database.scope.op.cluster;
     match problem {
-        Problem::NoWriter => format!("Applications cannot write to `{cluster}`"),
+        Problem::NoWriter | Problem::WaitingCommits(_) => {
+            format!("Applications cannot write to `{cluster}`")
+        }
         Problem::UnreachableWriter => {
             format!("Applications may be unable to connect to `{cluster}`")
         }
@@ -48,6 +50,10 @@ pub(crate) fn cause(
     let writers = || names(database, database.with_role(NodeRole::Writer));
     match problem {
         Problem::NoWriter | Problem::UnreachableWriter => all_roles(database),
+        Problem::WaitingCommits(writer) => format!(
+            "the commits in {} wait for a synchronous standby that does not confirm them",
+            database.name_of(*writer)
+        ),
         Problem::CrashingWriter => "its writer keeps crashing".to_owned(),
         Problem::SeveralWriters(servers) => format!(
             "it has more than one writer, in {}",

@@ -30,6 +30,7 @@ mod review;
 mod rewinds;
 mod session_schedule;
 mod status;
+pub(crate) mod waiting_commits;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};

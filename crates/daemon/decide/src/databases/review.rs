@@ -58,6 +58,10 @@ impl Oversight {
         let database = self.databases.get(cluster)?;
 
         let mut assessment = assess(&known_roles(situation, triggers, database));
+        if let Some(writer) = database.writer_with_waiting_commits() {
+            assessment.problems.retain(|it| *it != Problem::NoWriter);
+            assessment.problems.push(Problem::WaitingCommits(writer));
+        }
         if database.only_standbys_reach_writer() && engine.holder(cluster).is_none() {
             assessment.problems.push(Problem::UnreachableWriter);
         }
@@ -147,8 +151,15 @@ impl Oversight {
         let restart_time =
             cluster.time_to_truth_max() + cluster.schedule.interval * cluster.schedule.fall;
         let is_moving = || is_moving_or_about_to(setup, engine, triggers, database);
+        let is_being_changed = engine.holder(&op.cluster).is_some_and(|holder| holder.runs);
 
         match kind {
+            // No trigger and no restart of the writer will end this.
+            AlertKind::NoWriter
+                if database.writer_with_waiting_commits().is_some() && !is_being_changed =>
+            {
+                OUTAGE_GRACE
+            }
             AlertKind::NoWriter if is_moving() || op.spanning_patroni().is_some() => {
                 restart_time + MOVE_GRACE
             }

@@ -39,7 +39,7 @@ impl Oversight {
         let Some(database) = self.databases.get_mut(cluster) else {
             return;
         };
-        database.take_round(model.views());
+        database.take_round(model.views(), now.mono);
         self.with_new_round.insert(cluster.to_owned());
 
         if let Some(sites) = sites {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertKind {
-    /// No server that answers accepts writes.
+    /// No server that answers accepts writes, or the commits of the writer do not complete.
     NoWriter,
     /// The sites cannot reach the writer, but a standby is still connected to it.
     UnreachableWriter,
@@ -87,7 +87,7 @@ impl AlertKind {
 
     pub(crate) fn of(problem: &Problem) -> Self {
         match problem {
-            Problem::NoWriter => Self::NoWriter,
+            Problem::NoWriter | Problem::WaitingCommits(_) => Self::NoWriter,
             Problem::UnreachableWriter => Self::UnreachableWriter,
             Problem::CrashingWriter => Self::CrashingWriter,
             Problem::SeveralWriters(_) => Self::SeveralWriters,

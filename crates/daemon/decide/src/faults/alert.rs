@@ -31,6 +31,7 @@ impl Planner<'_> {
 
         let is_outage = SYMPTOMS.contains(&kind) && kind != AlertKind::StrandedStandbys;
         let fault = self.fault_of_database(cluster);
+        let has_advice = fault.as_ref().is_some_and(|it| it.has_advice_of(&alert));
         let mut text = match fault.filter(|fault| is_outage && fault.affects_clients()) {
             Some(fault) => IncidentText {
                 details: vec![format!("{}: {}", alert.parts.impact, alert.parts.cause)],
@@ -39,7 +40,9 @@ impl Planner<'_> {
             None => standalone_text(&alert),
         };
 
-        text.choices.push(choice(&alert));
+        if !has_advice {
+            text.choices.push(choice(&alert));
+        }
         Some((alert.since, text.to_string()))
     }
 }

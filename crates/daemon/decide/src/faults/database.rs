@@ -9,6 +9,7 @@ use pointsman_workflow::NodeRole;
 
 use super::names::{since, some_of};
 use crate::databases::database::Database;
+use crate::databases::waiting_commits::CommitAlone;
 use crate::databases::{AlertKind, Problem, Unprotected, describe};
 use crate::situation::Situation;
 use crate::view::IncidentChoice;
@@ -19,6 +20,8 @@ use crate::workflows::planner::Planner;
 pub(super) enum DatabaseFaultKind {
     /// No server accepts writes.
     NoPrimary,
+    /// The commits of the primary wait for a synchronous standby.
+    WaitingCommits,
     /// Clients are sent to a region without the primary.
     Misdirected,
     /// The primary does not answer this site, but a standby or another site still reaches it.
@@ -85,6 +88,11 @@ impl<'a> DatabaseFault<'a> {
         &self.database.scope.op.cluster
     }
 
+    /// Whether commits wait for a standby. [`Self::remedy`] then has the advice of the alert too.
+    pub fn waits_for_standby(&self) -> bool {
+        self.kind == DatabaseFaultKind::WaitingCommits
+    }
+
     fn began(&self) -> Option<Timestamp> {
         let situation = self.planner.situation;
         let alert = |kind| Some(self.database.alerts.present(kind)?.1);
@@ -93,6 +101,7 @@ impl<'a> DatabaseFault<'a> {
             DatabaseFaultKind::NoPrimary | DatabaseFaultKind::HiddenPrimary => {
                 situation.database(self.id())?.regions()?.nobody_since
             }
+            DatabaseFaultKind::WaitingCommits => alert(AlertKind::NoWriter),
             DatabaseFaultKind::Misdirected => alert(AlertKind::MisdirectedClients),
             DatabaseFaultKind::Crashing => alert(AlertKind::CrashingWriter),
             DatabaseFaultKind::Uninspected => {
@@ -116,6 +125,7 @@ impl<'a> DatabaseFault<'a> {
                     database.region_of(primary.unwrap_or(server))
                 )
             }
+            DatabaseFaultKind::WaitingCommits => self.describe_waiting_commits(),
             DatabaseFaultKind::Crashing => {
                 format!("The primary {} keeps crashing.", self.label(server))
             }
@@ -132,6 +142,20 @@ impl<'a> DatabaseFault<'a> {
             ),
             _ => self.describe_servers(),
         }
+    }
+
+    fn describe_waiting_commits(&self) -> String {
+        let mut text = format!(
+            "The commits of the primary {} wait for a synchronous standby that does not confirm \
+             them.",
+            self.label(self.servers[0])
+        );
+
+        let topology = self.database.topology();
+        if let Some(absent) = topology.servers().find(|it| !topology.role(*it).answers()) {
+            text += &format!(" {} {}.", self.label(absent), self.state_of(absent));
+        }
+        text
     }
 
     /// Such as `db1:5432 (eu-west)`.
@@ -269,6 +293,15 @@ impl<'a> DatabaseFault<'a> {
 
     /// What an operator would do without Pointsman; `None` if nothing like that would help.
     pub fn remedy(&self) -> Option<IncidentChoice> {
+        if self.waits_for_standby() {
+            let way_out = CommitAlone::of(self.database.topology(), self.servers[0]);
+            return Some(IncidentChoice {
+                what: way_out.advice,
+                risk: Some(CommitAlone::RISK.to_owned()),
+                command: way_out.statement,
+            });
+        }
+
         let mut remedy = IncidentChoice::new(self.describe_remedy()?);
         remedy.risk = self.risk_of_remedy().map(str::to_owned);
         Some(remedy)
@@ -391,6 +424,12 @@ fn classify(planner: Planner<'_>, database: &Database) -> Option<(DatabaseFaultK
         )
     });
 
+    if let Some(writer) = database.writer_with_waiting_commits()
+        && !model.was_just_promoted()
+    {
+        return Some((DatabaseFaultKind::WaitingCommits, vec![writer]));
+    }
+
     // The newest round can be older than the promotion.
     let can_commit = |server| topology.facts(server).is_some_and(|it| !it.cannot_commit());
     let primary = database
@@ -489,7 +528,9 @@ pub(super) fn impact(situation: Situation<'_>, faults: &[&DatabaseFault<'_>]) ->
     let oversight = first.planner.oversight;
     let is_protected = |it: &&DatabaseFault<'_>| oversight.protection_of(it.name()).protected;
     match first.kind {
-        DatabaseFaultKind::NoPrimary | DatabaseFaultKind::Misdirected => {
+        DatabaseFaultKind::NoPrimary
+        | DatabaseFaultKind::WaitingCommits
+        | DatabaseFaultKind::Misdirected => {
             format!("{clients} cannot write to {databases}{began}.")
         }
         DatabaseFaultKind::HiddenPrimary => {

@@ -17,7 +17,7 @@ use crate::view::{IncidentChoice, IncidentText, IncidentView, SiteView, Status};
 use crate::workflows::planner::Planner;
 
 /// The most commands of one kind that an incident offers.
-const COMMANDS_MAX: usize = 3;
+pub(super) const COMMANDS_MAX: usize = 3;
 
 /// A fault that has started no trigger after this long is not going to. With the default timers, a
 /// silent writer takes about half of that.
@@ -43,7 +43,11 @@ impl Planner<'_> {
         };
 
         let confirmed = confirmed_databases(status);
-        let mut faults = self.faults(|cluster| confirmed.contains(cluster));
+        let commits_wait = |cluster: &str| {
+            let database = self.oversight.database(cluster);
+            database.is_some_and(|it| it.writer_with_waiting_commits().is_some())
+        };
+        let mut faults = self.faults(|it| confirmed.contains(it) || commits_wait(it));
         let consequences = Vec::from_iter(faults.extract_if(.., |it| is_consequence(it, self)));
         faults.sort_by_key(|fault| !fault.affects_clients());
 
@@ -165,7 +169,8 @@ impl Lister<'_> {
         let waiting = self.take_waiting(fault, &incident);
         self.add_responses(fault, &waiting, &mut incident);
         if waiting.is_empty() {
-            let choices = alerts.into_iter().take(COMMANDS_MAX).map(alert::choice);
+            let alerts = alerts.into_iter().filter(|it| !fault.has_advice_of(it));
+            let choices = alerts.take(COMMANDS_MAX).map(alert::choice);
             add_new_choices(&mut incident.text, choices);
         }
         add_new_choices(&mut incident.text, self.ways_out(fault, &waiting));
@@ -316,6 +321,7 @@ impl Lister<'_> {
         let positions = workflows.iter().filter_map(|it| setup.fleet.position(it));
         let mut triggers = positions.flat_map(|at| &setup.config.workflows[at].when);
         self.status.automation.enabled
+            && !fault.databases.iter().any(|it| it.waits_for_standby())
             && fault.began().is_some_and(is_new)
             && triggers.any(|trigger| trigger.is_for_loss() && trigger.region == fault.region)
     }

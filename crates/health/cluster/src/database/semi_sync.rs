@@ -96,6 +96,19 @@ impl SemiSync {
         self.is_enabled() && self.is_on("source_status")
     }
 
+    /// The number of confirmed commits; `None` unless a commit waits for a replica right now.
+    pub fn awaited_beyond(&self) -> Option<u64> {
+        if self.number("source_wait_sessions")? == 0 {
+            return None;
+        }
+        self.number("source_yes_tx")
+    }
+
+    /// The statement that lets the server commit without replicas; `None` if it does already.
+    pub fn statement_to_disable(&self) -> Option<String> {
+        self.statement_to_set("source_enabled", "OFF")
+    }
+
     /// The statements that give this server the settings of `writer`.
     pub fn as_writer(&self, writer: &Self) -> Vec<String> {
         SOURCE_SETTINGS
@@ -108,7 +121,7 @@ impl SemiSync {
     /// applier would wait for replicas of its own.
     pub fn as_replica(&self) -> Vec<String> {
         let mut statements = Vec::new();
-        statements.extend(self.statement_to_set("source_enabled", "OFF"));
+        statements.extend(self.statement_to_disable());
         statements.extend(self.statement_to_set("replica_enabled", "ON"));
         statements
     }

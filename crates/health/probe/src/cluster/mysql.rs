@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use pointsman_cluster::{DatabaseFacts, Facts};
+use pointsman_cluster::{DatabaseFacts, Facts, SemiSync};
 use pointsman_config::{HostPort, MysqlOptions, RestartedWriter};
 use pointsman_io::mysql::{MysqlFailure, ServerRole, ServerState, Session, Source};
 use pointsman_io::{Contact, Failure, Net};
@@ -53,8 +53,10 @@ pub(super) async fn status(
             session.finish(&contact, net);
         }
 
+        let semi_sync = semi_sync.unwrap_or_default();
         Ok::<_, MysqlFailure>(DatabaseFacts {
-            semi_sync: semi_sync.unwrap_or_default(),
+            awaited_beyond: semi_sync.as_ref().and_then(SemiSync::awaited_beyond),
+            semi_sync,
             uptime: uptime.unwrap_or_default(),
             resumed_at,
             ..facts(state, last_move.as_ref())

@@ -1,7 +1,7 @@
 //! PostgreSQL: one new session per member and round, with a single query.
 //!
 //! The monitoring role needs no permissions beyond logging in. With `pg_monitor` it also sees the
-//! state of replication connections; without it, only that they exist.
+//! state of replication connections, and which commits wait for them.
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use tokio_postgres::types::FromSql;
 ///
 /// Commits wait for as many synchronous standbys as `synchronous_standby_names` demands, or one if
 /// it gives no number. Connections whose state we may not see count as synchronous standbys.
+/// A commit is released once that many have confirmed it, so the last of them decides.
 ///
 /// A primary resumes its log where recovery ended. After a clean start that is the end of the
 /// shutdown checkpoint, which has at most 160 bytes.
@@ -60,9 +61,16 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
            AND (SELECT count(*) FROM pg_stat_replication
                 WHERE coalesce(state, 'streaming') = 'streaming'
                   AND coalesce(sync_state, 'sync') IN ('sync', 'quorum'))
-               < coalesce(substring(lower(current_setting('synchronous_standby_names'))
-                                    FROM '^ *(?:(?:first|any) +)?([0-9]{1,4}) *\\('), '1')::int
+               < needed.standbys
            AS commits_wait,
+       CASE WHEN EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')
+            THEN coalesce((SELECT CASE current_setting('synchronous_commit')
+                                       WHEN 'remote_apply' THEN replay_lsn
+                                       WHEN 'remote_write' THEN write_lsn
+                                       ELSE flush_lsn END - '0/0'::pg_lsn
+                             FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum')
+                            ORDER BY 1 DESC NULLS LAST OFFSET greatest(needed.standbys - 1, 0) LIMIT 1), 0)::text
+       END AS awaited_beyond,
        (SELECT count(*) FROM pg_roles WHERE rolname = ANY ($1::text[])) AS listed,
        (SELECT count(*) FROM pg_roles WHERE rolcanlogin
            AND CASE WHEN cardinality($1::text[]) > 0 THEN rolname = ANY ($1::text[])
@@ -76,7 +84,9 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        ARRAY(SELECT slot_name::text FROM pg_replication_slots AS slot
              WHERE pg_is_in_recovery() AND NOT active AND restart_lsn IS NOT NULL
                AND (to_jsonb(slot) ->> 'synced' = 'true' AND current_setting('sync_replication_slots', true) = 'on') IS NOT TRUE
-             ORDER BY 1 LIMIT 20) AS idle_slots";
+             ORDER BY 1 LIMIT 20) AS idle_slots
+  FROM (SELECT coalesce(substring(lower(current_setting('synchronous_standby_names'))
+                                  FROM '^ *(?:(?:first|any) +)?([0-9]{1,4}) *\\('), '1')::int AS standbys) AS needed";
 
 /// Reads a server's own state.
 pub(super) async fn status(
@@ -188,6 +198,7 @@ fn facts(row: &Row, fenced: Option<bool>) -> Option<DatabaseFacts> {
         read_only: get(row, "read_only")?,
         fenced: fenced?,
         commits_wait: get(row, "commits_wait")?,
+        awaited_beyond: position("awaited_beyond"),
         timeline: u32::try_from(get::<i64>(row, "timeline")?).ok()?,
         received,
         unflushed: position("flushed").map_or(0, |flushed| received.saturating_sub(flushed)),

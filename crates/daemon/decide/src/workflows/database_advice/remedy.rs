@@ -11,6 +11,7 @@ use pointsman_workflow::{Gate, NodeRole};
 
 use super::Remedy;
 use crate::databases::database::Database;
+use crate::databases::waiting_commits::CommitAlone;
 use crate::databases::{AlertKind, Problem, Route};
 use crate::safety::refusal::overriding_all;
 use crate::safety::workflow_start::Initiator;
@@ -71,6 +72,9 @@ impl Adviser<'_> {
     fn remedy(&self) -> Remedy {
         match self.problem {
             Problem::NoWriter | Problem::CrashingWriter => self.promote_next_writer(),
+            Problem::WaitingCommits(writer) => {
+                Remedy::advice_only(CommitAlone::of(self.database.topology(), *writer).describe())
+            }
             Problem::SeveralWriters(writers) => self.keep_one_writer(writers),
             Problem::ReplacedWriter(server) => self.accept_replaced_writer(*server),
             Problem::MisdirectedClients(routes) => self.redirect_clients(routes),
