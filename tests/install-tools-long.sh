@@ -132,7 +132,7 @@ fi
 # directory, so that common dependencies are built once. With the files' times from the commit, Cargo would take the
 # crates of the previous version for up to date.
 build=$(mktemp -d)
-for released in 90f9a3a fe94a44 c53c162f 3c1bba51 b5626cf3; do
+for released in 90f9a3a fe94a44 c53c162f 3c1bba51 b5626cf3 794716e1; do
     if [ -x "$cache/bin/pointsman-$released" ]; then
         continue
     fi

@@ -216,7 +216,7 @@ TESTS = [
     Rule("tests/fuzz/*", "fuzz"),
     Rule("tests/geoip/*", "geo latency policy"),
     Rule("tests/prometheus/*", "operations"),
-    Rule("tests/released/*", "released released_databases"),
+    Rule("tests/released/*", "released released_databases first_steps"),
     Rule("tests/zoo/*", "engine policy sockets", covered_by="make test"),
     Rule("tests/common/terminal.rs", "demo switchover"),
     Rule("tests/common/*", f"{QUICK} harness", covered_by="make test"),

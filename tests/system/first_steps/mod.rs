@@ -8,6 +8,7 @@ mod doctor;
 mod faults;
 mod files;
 mod journey;
+mod released;
 mod website;
 mod world;
 

@@ -8,6 +8,7 @@ mod fe94a44;
 mod mixed;
 mod mixed_sites;
 mod r3c1bba51;
+mod r794716e1;
 mod sample;
 
 use std::process::Command;

@@ -159,6 +159,14 @@ impl Sample {
         }
     }
 
+    /// The output of `etcdctl`, which must succeed.
+    #[track_caller]
+    pub fn etcdctl(&self, arguments: &[&str]) -> String {
+        let (succeeded, output) = self.etcd.as_ref().unwrap().ctl(0, arguments);
+        assert!(succeeded, "{arguments:?}: {output}");
+        output
+    }
+
     #[track_caller]
     pub fn order(&self, arguments: &[&str]) {
         self.daemon

@@ -11,7 +11,7 @@ use crate::released::release;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
-    ["fe94a44", "c53c162f", "3c1bba51", "b5626cf3"]
+    ["fe94a44", "c53c162f", "3c1bba51", "b5626cf3", "794716e1"]
         .into_iter()
         .for_each(upgrade_from);
 }
