@@ -423,6 +423,15 @@ groups:
           summary: "Writes to {{ $labels.cluster }} fail repeatedly: its writer keeps crashing"
           description: "Run `pointsman status` for the command that moves the writer."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
+      - alert: PointsmanDatabaseWriterUnguarded
+        expr: (max by (cluster) (pointsman_database_alert{kind="unguarded_writer"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="unguarded_writer"}) == 1)
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover of {{ $labels.cluster }} needs an approval: no guard would stop its writer"
+          description: "Run `pointsman status` for the cause and the command that moves the guard."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewriterunguarded"
       - alert: PointsmanDatabaseFailedOver
         expr: (time() - max by (cluster) (pointsman_database_failover_timestamp_seconds > 0) < 900)
           * on (cluster) group_left (team) pointsman:cluster_team:info

@@ -661,6 +661,21 @@ tests:
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
       - {eval_time: 2m, alertname: PointsmanDatabaseWriterCrashing, exp_alerts: []}
 
+  - name: a writer without its guard is a warning
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_database_alert{cluster="db",kind="unguarded_writer"}', values: '0 1 0'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PointsmanDatabaseWriterUnguarded
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: db}
+            exp_annotations:
+              summary: "A failover of db needs an approval: no guard would stop its writer"
+              description: "Run `pointsman status` for the cause and the command that moves the guard."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewriterunguarded"
+      - {eval_time: 2m, alertname: PointsmanDatabaseWriterUnguarded, exp_alerts: []}
+
   - name: stranded standbys and lowered durability are warnings
     interval: 1m
     input_series:
