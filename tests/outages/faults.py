@@ -78,6 +78,16 @@ def writer_cut_off(_: Lab) -> AbstractContextManager[None]:
     return network.cut(WRITER.address, NETWORK)
 
 
+def writer_behind_firewall(lab: Lab) -> AbstractContextManager[None]:
+    """A new rule admits only the application to the database's port. The guard still reaches etcd."""
+    blocked = [STANDBY, *lab.layout.sites]
+    port = lab.system.session.port
+    return network.dropped(
+        *(f"from {node.address} to {WRITER.address} dport {port}" for node in blocked),
+        *(f"from {WRITER.address} to {node.address} sport {port}" for node in blocked),
+    )
+
+
 def cut_off(place: Place) -> Fault:
     """The hosts of a data centre reach only each other."""
     return lambda _: network.cut(place.network, *(other.network for other in Place if other is not place))

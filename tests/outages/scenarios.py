@@ -258,6 +258,7 @@ SCENARIOS = [
     writer_returns("returns-at-start", "promote is performed", faults.writer_cut_off, Outcome.STAY_OR_MOVE),
     writer_returns("returns-at-bar", "may be the writer any more", faults.writer_cut_off, Outcome.MOVE),
     writer_returns("returns-at-promotion", "promoting", faults.writer_cut_off, Outcome.MOVE),
+    Scenario("writer-behind-firewall", faults.writer_behind_firewall, (Outcome.DOUBT, None), WRITER_IS_SILENT),
     Scenario("writer-overloaded", faults.writer_overloaded, STAY),
     Scenario("packet-loss", faults.packets_lost, STAY),
     Scenario("partition-outlasts-lease", briefly(20, faults.writer_cut_off), (Outcome.MOVE, None), bound=HOST_BOUND),
