@@ -81,6 +81,7 @@ impl Site {
             "[Service]\nType=notify\nWatchdogSec=3s\nStandardError=append:{}\n\
              Restart=always\nRuntimeDirectory=guard\nRuntimeDirectoryPreserve=yes\n\
              Environment=POINTSMAN_EXIT_FILE=%t/guard.exit\n\
+             ExecStopPost=-systemctl --user kill --signal=KILL {SERVER}\n\
              ExecStart={} guard db fra --name db1 --unit {SERVER} --config {} --data {}\n",
             self.sample.file("guard.log").display(),
             tested().display(),
@@ -88,8 +89,8 @@ impl Site {
             primary.data().display()
         );
         let server = format!(
-            "[Unit]\nBindsTo={GUARD}\nAfter={GUARD}\n[Service]\nExecStart={}\n\
-             TimeoutStopSec=1s\n",
+            "[Unit]\nWants={GUARD}\nAfter={GUARD}\n[Service]\nExecStart={}\n\
+             ExecStartPre=systemctl --user is-active --quiet {GUARD}\nTimeoutStopSec=1s\n",
             primary.command_line()
         );
 
