@@ -44,7 +44,10 @@ async fn continuity(
     if node.state.role() == ServerRole::Replica {
         return Ok(Continuity::Continues);
     }
-    if node.state.received.is_behind_on(&node.state.id, taken_over) {
+
+    // A server that has lost the end of its log, and has been read-only since, has nothing of its own.
+    let process = Process::read(node, task).await?;
+    if process.logged > 0 && node.state.received.is_behind_on(&node.state.id, taken_over) {
         return Ok(Continuity::Restored);
     }
 
@@ -58,7 +61,6 @@ async fn continuity(
 
     // Everything that a server has logged since a start after the promotion must be beyond the
     // cut. The counter includes some rollbacks, so a surplus is no proof of a restore.
-    let process = Process::read(node, task).await?;
     let since_promotion = Clock.now().wall.as_microsecond() - promoted_at;
 
     // The server counts each second that has begun, so its uptime can be one second too long.
