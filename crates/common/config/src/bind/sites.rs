@@ -105,7 +105,9 @@ pub(super) fn observers(tree: &Node) -> Vec<String> {
 /// Applies this site's entry in `sites` on top of the common configuration. `named` is the site's
 /// name if the caller overrides the name in the file.
 pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Diagnostics) {
-    if let Some(name) = named {
+    // If the file has the same name, errors keep pointing at it.
+    let in_file = tree.at(&["site", "name"]).and_then(text);
+    if let Some(name) = named.filter(|name| in_file.as_deref() != Some(name)) {
         let name = Node {
             place: tree.place.clone(),
             value: Value::Text(name.to_owned()),
