@@ -103,6 +103,20 @@ fn a_standby_that_answers_but_has_lost_the_writer_is_not_promoted() {
     postgresql_commits_after_the_printed_statement(disconnect);
 }
 
+/// The standby keeps confirming that it has flushed the log, which is enough for all other sessions.
+#[test]
+fn a_session_that_waits_for_a_paused_replay_is_an_outage() {
+    let (world, [fra, ams]) = synchronous_pair();
+    query(&ams.superuser(), "SELECT pg_wal_replay_pause()").unwrap();
+    let _client = fra.psql(&format!("SET synchronous_commit = remote_apply; {ORDER}"));
+
+    until("the alert", PATIENCE, || {
+        insert(&fra, 1).unwrap();
+        world.alert("no_writer").is_some()
+    });
+    until_reported(&world, "psql ");
+}
+
 /// The standby confirms each commit only after half a second, so that nearly every round of checks
 /// finds commits that wait.
 #[test]

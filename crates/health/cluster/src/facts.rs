@@ -376,6 +376,8 @@ pub struct DatabaseFacts {
     /// Writer, while a commit waits for a synchronous standby: a number that grows with each of
     /// their confirmations. `None` if no commit waits, or the user may not see that.
     pub awaited_beyond: Option<u64>,
+    /// Writer: the transaction ID of the oldest commit that waits for a synchronous standby.
+    pub oldest_waiting_commit: Option<u64>,
     /// The recent result of this site's test commit.
     pub heartbeat: Option<LinearizableResult>,
     /// The server's timeline, which grows with every promotion.

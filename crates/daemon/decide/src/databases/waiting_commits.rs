@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use pointsman_base::Mono;
+use pointsman_cluster::DatabaseFacts;
 use pointsman_database::Topology;
 
 /// How long commits must wait without any confirmation. A distant or busy standby confirms late,
@@ -19,41 +20,63 @@ const UNCONFIRMED_FOR: Duration = Duration::from_secs(3);
 /// Follows the confirmations that a writer gets from its synchronous standbys.
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
+    /// This also shows commits that their clients cancel and repeat.
+    position: Standstill,
+    /// This also shows the commits of a role that waits for more than the others, as with
+    /// `remote_apply`.
+    oldest_commit: Standstill,
+}
+
+impl Confirmations {
+    pub(super) fn take_round(&mut self, topology: Topology<'_>, now: Mono) {
+        let wait = |progress: fn(&DatabaseFacts) -> Option<u64>| {
+            let server = topology.only_writer()?;
+            let progress = progress(topology.facts(server)?)?;
+            Some(Wait { server, progress })
+        };
+
+        self.position.record(wait(|it| it.awaited_beyond), now);
+        self.oldest_commit
+            .record(wait(|it| it.oldest_waiting_commit), now);
+    }
+
+    /// The writer whose standbys have stopped confirming its commits.
+    pub(super) fn stalled_writer(&self) -> Option<usize> {
+        self.position
+            .stalled_writer()
+            .or(self.oldest_commit.stalled_writer())
+    }
+}
+
+/// Follows one number that changes with each confirmation.
+#[derive(Debug, Default)]
+struct Standstill {
     /// What the newest round has shown, and since when all rounds have shown exactly that.
     unchanged: Option<(Wait, Mono)>,
-    have_stopped: bool,
+    has_lasted: bool,
 }
 
 /// A writer with a commit that waits for a confirmation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Wait {
     server: usize,
-    confirmed: u64,
+    progress: u64,
 }
 
-impl Confirmations {
-    pub(super) fn take_round(&mut self, topology: Topology<'_>, now: Mono) {
-        let wait = topology.only_writer().and_then(|server| {
-            let confirmed = topology.facts(server)?.awaited_beyond?;
-            Some(Wait { server, confirmed })
-        });
-        self.record(wait, now);
-    }
-
+impl Standstill {
     fn record(&mut self, wait: Option<Wait>, now: Mono) {
         if wait != self.unchanged.map(|(earlier, _)| earlier) {
             self.unchanged = wait.map(|wait| (wait, now));
         }
 
-        self.have_stopped = self
+        self.has_lasted = self
             .unchanged
             .is_some_and(|(_, since)| now.since(since) >= UNCONFIRMED_FOR);
     }
 
-    /// The writer whose standbys have stopped confirming its commits.
-    pub(super) fn stalled_writer(&self) -> Option<usize> {
+    fn stalled_writer(&self) -> Option<usize> {
         let (wait, _) = self.unchanged?;
-        self.have_stopped.then_some(wait.server)
+        self.has_lasted.then_some(wait.server)
     }
 }
 
@@ -125,15 +148,15 @@ mod tests {
     /// One round a second: the digit up to which a waiting writer has confirmations, or `.` if no
     /// commit waits. Returns `!` for the rounds in which the writer counts as stalled.
     fn stalls(rounds: &str) -> String {
-        let mut confirmations = Confirmations::default();
+        let mut standstill = Standstill::default();
         let mut stalls = String::new();
         for (round, second) in rounds.chars().zip(0..) {
             let wait = round.to_digit(10).map(|confirmed| Wait {
                 server: 0,
-                confirmed: confirmed.into(),
+                progress: confirmed.into(),
             });
-            confirmations.record(wait, Mono::default() + Duration::from_secs(second));
-            stalls.push(confirmations.stalled_writer().map_or('.', |_| '!'));
+            standstill.record(wait, Mono::default() + Duration::from_secs(second));
+            stalls.push(standstill.stalled_writer().map_or('.', |_| '!'));
         }
         stalls
     }

@@ -71,6 +71,7 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
                              FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum')
                             ORDER BY 1 DESC NULLS LAST OFFSET greatest(needed.standbys - 1, 0) LIMIT 1), 0)::text
        END AS awaited_beyond,
+       (SELECT min(backend_xid::text::bigint)::text FROM pg_stat_activity WHERE wait_event = 'SyncRep') AS oldest_waiting_commit,
        (SELECT count(*) FROM pg_roles WHERE rolname = ANY ($1::text[])) AS listed,
        (SELECT count(*) FROM pg_roles WHERE rolcanlogin
            AND CASE WHEN cardinality($1::text[]) > 0 THEN rolname = ANY ($1::text[])
@@ -199,6 +200,7 @@ fn facts(row: &Row, fenced: Option<bool>) -> Option<DatabaseFacts> {
         fenced: fenced?,
         commits_wait: get(row, "commits_wait")?,
         awaited_beyond: position("awaited_beyond"),
+        oldest_waiting_commit: position("oldest_waiting_commit"),
         timeline: u32::try_from(get::<i64>(row, "timeline")?).ok()?,
         received,
         unflushed: position("flushed").map_or(0, |flushed| received.saturating_sub(flushed)),
