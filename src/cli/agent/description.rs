@@ -97,8 +97,9 @@ fn corrections(
     let is_same = |one: &Path, other: &Path| one.canonicalize().ok() == other.canonicalize().ok();
     let mut corrections = Vec::new();
 
+    // A rejoin renames the data directory, so a link at its former place will not do.
     if let Some(data) = server.directory()
-        && !is_same(&described.data, &data)
+        && (!is_same(&described.data, &data) || described.data.is_symlink())
     {
         // It must be on the file system of the data. Another place is the operator's choice.
         if described.work == default_work(&described.data) {

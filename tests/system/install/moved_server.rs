@@ -90,6 +90,26 @@ fn install_follows_a_moved_data_directory_but_not_a_server_on_another_port() {
 }
 
 #[test]
+fn install_follows_a_data_directory_that_has_left_a_link_behind() {
+    let machine = with_postgres();
+    install(&machine);
+
+    let version = postgres_version();
+    let unit = format!("postgresql@{version}-old");
+    let data = "/var/lib/postgresql/moved";
+    let described = machine.succeed(&format!(
+        "systemctl stop {unit}
+         chown postgres /var/lib/postgresql
+         mv /var/lib/postgresql/{version}/old {data}
+         ln -s {data} /var/lib/postgresql/{version}/old
+         systemctl start {unit}
+         pointsman install --yes >&2
+         cat /etc/pointsman/agent-*.yaml"
+    ));
+    assert!(described.contains(data), "{described}");
+}
+
+#[test]
 fn a_guard_that_cannot_be_moved_does_not_start_its_former_server() {
     let machine = with_postgres();
     install(&machine);
