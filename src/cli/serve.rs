@@ -269,7 +269,10 @@ async fn serve(
 
     // Before the ports open, so that `/readyz` is right from the start.
     listeners.report(&handle).await;
-    handle.keep_running("expiries", control::watch_expiries);
+    let watched = listeners.clone();
+    handle.keep_running("expiries", move |handle| {
+        control::watch_expiries(watched.clone(), handle)
+    });
     handle.keep_running("listeners", move |handle| listeners.clone().watch(handle));
     admin::serve_control(
         &control_socket,

@@ -12,6 +12,7 @@ use rcgen::{
 
 use super::trio::Trio;
 use super::world::PATIENCE;
+use crate::common::daemon::{Daemon, complete};
 use crate::common::etcd::{Etcd, Tls};
 use crate::common::{Scratch, until};
 
@@ -127,4 +128,32 @@ async fn the_certificates_of_another_site_and_of_etcd_are_one_incident_until_the
     // The leader may have reported etcd before nyc1 has started, but only the leader reports.
     let count = |stage: &str| pages().iter().filter(|it| it["stage"] == stage).count();
     assert_eq!((count("expires-within-30d"), count("resolved")), (1, 1));
+}
+
+#[test]
+fn a_renewal_that_is_refused_leaves_the_certificate_in_use_expiring() {
+    let authority = Authority::new();
+    authority.issue("api", Clock.now().wall + DAY * 5);
+
+    let at = authority.directory().display();
+    let mut site = Daemon::prepare("refused-renewal");
+    let text = format!(
+        "listen: {{dns: ['127.0.0.1:0'], control: control.sock, api: '127.0.0.1:0'}}\n\
+         api: {{tls: {{certificate: {at}/api.pem, key: {at}/key.pem}}}}\n"
+    );
+    site.write("pointsman.yaml", &complete(&text));
+    site.start();
+    let is_expiring = || !site.status().expiring_certificates.is_empty();
+    until("the certificate in the status", PATIENCE, is_expiring);
+
+    let with_other_key = Authority::new();
+    with_other_key.issue("api", Clock.now().wall + DAY * 800);
+    let renewed = fs::read_to_string(with_other_key.directory().join("api.pem")).unwrap();
+    authority.write("api.pem", &renewed);
+
+    // Such a change makes the site read the dates again, after a pause of 5 s.
+    site.edit("mode: answer", "mode: act");
+    site.cli(&["reload"]);
+    std::thread::sleep(Duration::from_secs(7));
+    assert!(is_expiring());
 }

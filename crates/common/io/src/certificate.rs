@@ -22,6 +22,7 @@ use pointsman_config::CertificateFiles;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::expiry::chain_ends;
 use super::tls::{Stamp, certificates, certified, not_after, private_key, stamp};
 use super::tls_errors;
 
@@ -222,6 +223,12 @@ impl Certificate {
     /// When the certificate in use expires; `None` if there is none.
     pub fn ends(&self) -> Option<Timestamp> {
         self.current.load().as_ref().map(|it| it.ends)
+    }
+
+    /// Like [`watched_file_ends`](crate::watched_file_ends), for the chain in use. That differs from
+    /// the file after a renewal that was refused.
+    pub fn watched_ends(&self, now: Timestamp) -> Option<Timestamp> {
+        chain_ends(&self.current.load().as_ref()?.key.cert, now)
     }
 }
 

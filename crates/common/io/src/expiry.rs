@@ -60,7 +60,7 @@ pub async fn watched_server_ends(
 }
 
 /// The program that renews a short-lived certificate also replaces the rest of its chain.
-fn chain_ends(chain: &[CertificateDer<'_>], now: Timestamp) -> Option<Timestamp> {
+pub(crate) fn chain_ends(chain: &[CertificateDer<'_>], now: Timestamp) -> Option<Timestamp> {
     let chain = parse_all(chain);
     watched_ends(chain.first()?, now)?;
     chain.iter().filter_map(|it| watched_ends(it, now)).min()

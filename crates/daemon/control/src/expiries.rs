@@ -16,6 +16,7 @@ use pointsman_io::{
 use tokio::time::{sleep, timeout};
 
 use super::handle::{ControlMessage, Handle};
+use super::listeners::Listeners;
 
 const CHECK_EVERY: Duration = Duration::from_secs(300);
 /// The same while a certificate expires soon, or a holder does not answer.
@@ -60,6 +61,7 @@ async fn of_site(config: &Config) -> Expiries {
     }
 
     let site = config.site.name.clone();
+    let holder = own_holder(config);
     let read = move || {
         let mut found = Expiries::new();
         for (ca, issued) in &authorities {
@@ -70,11 +72,15 @@ async fn of_site(config: &Config) -> Expiries {
 
         let files = identity.iter().chain(&api);
         if let Some(ends) = files.filter_map(|it| watched_file_ends(it)).min() {
-            found.insert(format!("site {site}"), ends);
+            found.insert(holder, ends);
         }
         found
     };
     tokio::task::spawn_blocking(read).await.unwrap_or_default()
+}
+
+fn own_holder(config: &Config) -> String {
+    format!("site {}", config.site.name)
 }
 
 fn absolute(path: &Path) -> PathBuf {
@@ -143,12 +149,19 @@ async fn of_guards(config: &Config) -> Option<Expiries> {
 }
 
 /// Exports the expiries, and reports them to the control loop, for as long as the daemon runs.
-pub async fn watch_expiries(handle: Handle) {
+pub async fn watch_expiries(listeners: Listeners, handle: Handle) {
     let mut reloads = handle.config.subscribe();
     let mut exported = BTreeSet::new();
     loop {
         reloads.mark_unchanged();
-        let readings = certificate_expiries(&handle.config()).await;
+        let config = handle.config();
+        let mut readings = certificate_expiries(&config).await;
+        if let Some(in_use) = listeners.api_certificate()
+            && let Some(ends) = in_use.watched_ends(Clock.now().wall)
+        {
+            let of_files = readings.own.entry(own_holder(&config)).or_insert(ends);
+            *of_files = ends.min(*of_files);
+        }
         exported = export(&readings, &exported);
 
         let is_quiet = readings.is_complete && !readings.expire_soon(Clock.now().wall);

@@ -65,6 +65,11 @@ impl Listeners {
             && (is_down("tls") || encrypted_dns_addresses(config).all(is_missing))
     }
 
+    /// The certificate that the API shows.
+    pub fn api_certificate(&self) -> Option<&Certificate> {
+        self.api_certificate.as_deref()
+    }
+
     /// A fault for each address that no interface has.
     pub fn missing_addresses(&self) -> impl Iterator<Item = ListenerFault> {
         self.addresses
