@@ -1,6 +1,6 @@
 //! The units of `guard --install` under a user's systemd. The area `install` runs the command.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -202,15 +202,20 @@ impl<'a> Trial<'a> {
         self.until_reported("serving");
     }
 
-    /// The guard confirms the stop of a barred writer, and the site learns of it.
-    fn bar(&self) {
+    /// Returns the server's directory in /proc.
+    fn write_bar(&self) -> PathBuf {
         let process = Path::new("/proc").join(self.server_process());
         assert!(
             self.etcd
                 .ctl(0, &["put", &self.key("barred"), "move-7/promote"])
                 .0
         );
+        process
+    }
 
+    /// The guard confirms the stop of a barred writer, and the site learns of it.
+    fn bar(&self) {
+        let process = self.write_bar();
         until("the confirmation", PATIENCE, || self.has_key("stopped"));
         assert!(!process.exists() && !self.has_key("lease"));
         until("the report of the stop", PATIENCE, || {
@@ -297,7 +302,9 @@ fn standby_signal_spares_only_a_server_that_has_started_with_it() {
         std::fs::write(&signal, "").unwrap();
         give_away(&signal);
         std::thread::sleep(Duration::from_secs(1));
-        trial.bar();
+        let primary = trial.write_bar();
+        until("the primary to be killed", PATIENCE, || !primary.exists());
+        trial.until_reported("stopped");
 
         trial.ctl(&["start", SERVER]);
         let process = trial.server_process();

@@ -158,7 +158,9 @@ fn a_guard_that_dies_or_hangs_while_it_stops_its_server_leaves_one_writer() {
             for tenths in (0..50).step_by(7) {
                 let mut it =
                     guarded_with(|conditions| conditions.server_stops_in = Duration::from_secs(4));
+                // A hidden writer whose application works is barred only after an approval.
                 it.begin(Fault::cut(Partition::HostFromObservers(EU)));
+                it.begin(Fault::ApplicationFails(EU));
                 it.at_moment(Moment::Barred, move |it| {
                     it.after(Duration::from_millis(100 * tenths), move |it| {
                         it.begin(fault);
