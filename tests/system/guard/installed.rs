@@ -304,7 +304,12 @@ fn standby_signal_spares_only_a_server_that_has_started_with_it() {
         std::thread::sleep(Duration::from_secs(1));
         let primary = trial.write_bar();
         until("the primary to be killed", PATIENCE, || !primary.exists());
-        trial.until_reported("stopped");
+        until("the guard's next process", PATIENCE, || {
+            trial
+                .report()
+                .contains("move-7/promote has moved the writer")
+                && trial.systemd.state(GUARD) == "active"
+        });
 
         trial.ctl(&["start", SERVER]);
         let process = trial.server_process();
