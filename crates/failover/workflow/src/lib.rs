@@ -112,7 +112,7 @@ pub use model::{
 pub use moves::{Move, Moved, Occasion, Promotion};
 pub use outputs::{
     ARCHIVE_GAP, AWAITED_UPSTREAM, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION,
-    REBUILT, STOPPED_BY_GUARD,
+    REBUILT, SAVED_TRANSACTIONS, STOPPED_BY_GUARD,
 };
 pub use plan::{Drill, Incident, LossObjective, Plan, PlannedStage, Ties, Undo};
 pub use planner::databases;

@@ -26,6 +26,9 @@ pub const LOST_AT_LEAST: &str = "lost_count_is_lower_bound";
 /// Output of a rejoin: what the server had, and the writer lacks.
 pub const ONLY_THERE: &str = "only_there";
 
+/// Output of a rejoin: how many transactions only the saved copy has, if that is known exactly.
+pub const SAVED_TRANSACTIONS: &str = "saved_transactions";
+
 /// Output of a rejoin: the server that this one is to follow, once that one follows the writer.
 pub const AWAITED_UPSTREAM: &str = "awaited_upstream";
 

@@ -12,7 +12,7 @@ use pointsman_store_protocol::LOSSES;
 use pointsman_store_protocol::{StateChange, Stored};
 use pointsman_workflow::{
     ARCHIVE_GAP, Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView,
-    LOST_AT_LEAST, LOST_TRANSACTIONS,
+    LOST_AT_LEAST, LOST_TRANSACTIONS, SAVED_TRANSACTIONS,
 };
 use serde_json::Value;
 
@@ -42,6 +42,8 @@ struct AppliedCall {
     call: Call,
     detail: String,
     outputs: BTreeMap<String, String>,
+    /// For a rejoin, the execution that has made the last promotion.
+    promoted_by: Option<ExecutionId>,
 }
 
 /// A loss to be logged and sent to the channels.
@@ -148,6 +150,41 @@ impl Losses {
             harmless,
         })
     }
+
+    /// A rejoin can replace the old writer's data before a fence has counted its commits, as under
+    /// Patroni. What the rejoin has saved is then the promotion's loss.
+    fn record_saved(
+        &mut self,
+        applied: &AppliedCall,
+        op: &DatabaseOp,
+        now: Timestamp,
+    ) -> Option<LossMessage> {
+        let execution = applied.promoted_by.as_ref()?;
+        let detail = &applied.detail;
+        let loss = CountedLoss {
+            cluster: op.cluster.clone(),
+            region: Some(op.region.clone()),
+            server: None,
+            transactions: applied.outputs.get(SAVED_TRANSACTIONS)?.parse().ok()?,
+            at_least: false,
+            detail: detail.clone(),
+            at: now,
+        };
+
+        let message = format!("{} ({execution}).\nDetails: {detail}", loss.summary());
+        self.record_first(execution, loss).then(|| LossMessage {
+            incident: applied.incident("loss"),
+            message,
+            harmless: false,
+        })
+    }
+
+    /// Stores a loss, unless the execution has a count already.
+    fn record_first(&mut self, execution: &ExecutionId, loss: CountedLoss) -> bool {
+        loss.transactions > 0
+            && self.counted.get(&execution.0).is_none()
+            && self.record(execution, loss)
+    }
 }
 
 impl AppliedCall {
@@ -224,4 +261,29 @@ impl AppliedCall {
 /// Adds the counted losses in a stored state to the executions that they belong to.
 pub fn add_stored_losses(state: &BTreeMap<String, Value>, views: &mut [ExecutionView]) {
     Losses::read(state).add_to(views);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_rejoin_has_saved_counts_only_if_no_fence_has_counted() {
+        let loss = |transactions| CountedLoss {
+            cluster: "db".to_owned(),
+            region: Some("eu".to_owned()),
+            server: None,
+            transactions,
+            at_least: false,
+            detail: String::new(),
+            at: Timestamp::UNIX_EPOCH,
+        };
+        let [counted, uncounted] = ["move-1", "move-2"].map(|it| ExecutionId(it.to_owned()));
+        let mut losses = Losses::read(&BTreeMap::new());
+        losses.record(&counted, loss(21));
+
+        assert!(!losses.record_first(&counted, loss(20)));
+        assert!(!losses.record_first(&uncounted, loss(0)));
+        assert!(losses.record_first(&uncounted, loss(20)));
+    }
 }

@@ -38,12 +38,16 @@ impl Oversight {
 
         // A change of roles outdates earlier rounds, and may report a loss. An obligation that only
         // restores synchronous replication does neither, and `report_reopening` handles its own.
+        let mut promoted_by = None;
         match call.op.inner() {
             Op::Database(op) if op.reopening().is_some() => return,
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
                 model.note_ended_call(&op.cluster);
             }
-            Op::Rejoin(_) if outputs.contains_key(ONLY_THERE) => {}
+            Op::Rejoin(op) if outputs.contains_key(ONLY_THERE) => {
+                let promotion = model.stored_promotion(&op.database.cluster);
+                promoted_by = promotion.map(|it| it.execution.clone());
+            }
             _ => return,
         }
 
@@ -52,6 +56,7 @@ impl Oversight {
                 call: call.clone(),
                 detail: detail.chars().take(DETAIL_MAX).collect(),
                 outputs: outputs.clone(),
+                promoted_by,
             });
         }
     }
@@ -73,6 +78,10 @@ impl Oversight {
                 }
                 Op::Rejoin(op) => {
                     let cluster = &op.database.cluster;
+                    if let Some(count) = self.losses.record_saved(&applied, &op.database, now.wall)
+                    {
+                        outputs.extend(count.into_outputs(cluster));
+                    }
                     outputs.extend(applied.rejoin_message(cluster).into_outputs(cluster));
                 }
                 _ => {}

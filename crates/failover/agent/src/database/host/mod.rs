@@ -21,7 +21,7 @@ use pointsman_promotion::rejoin::STALLED_AFTER;
 use pointsman_promotion::{ReportedState, ServerId, Unique};
 use pointsman_workflow::{
     ARCHIVE_GAP, AWAITED_UPSTREAM, Act, Call, DatabaseOp, ONLY_THERE, Outcome, REBUILT,
-    ReadinessFinding, RetryAdvice,
+    ReadinessFinding, RetryAdvice, SAVED_TRANSACTIONS,
 };
 
 use self::directory::{Directory, Layout};
@@ -279,7 +279,7 @@ impl Summary {
         for unique in &self.inventory {
             match unique {
                 Unique::Transactions { count, exact: true } => {
-                    output("saved_transactions", count.to_string())
+                    output(SAVED_TRANSACTIONS, count.to_string())
                 }
                 Unique::UnarchivedLog { first, last } => {
                     output(ARCHIVE_GAP, format!("{first} to {last}"))
