@@ -174,7 +174,7 @@ fn a_silent_semi_synchronous_replica_is_an_outage() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "long: part of `make test-long`"]
 fn a_silent_replica_is_an_outage_if_commits_wait_after_they_are_visible() {
     mysql_commits_after_the_printed_statement("AFTER_COMMIT");
 }

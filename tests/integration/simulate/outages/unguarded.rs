@@ -1,5 +1,5 @@
 //! A guard that watches another server than the one that commits proves nothing. The simulation
-//! fails by itself if two servers accept commits.
+//! fails whenever two servers accept commits.
 
 use pointsman_testbed::installation::Layout::TwoDataCentres;
 use pointsman_testbed::installation::{

@@ -192,7 +192,7 @@ impl Installation {
     /// The same for a change that the guard notices only after several looks.
     pub(super) fn report_placement_soon(&mut self, region: usize) {
         self.on_host(region, NOTICES_FREEZE_AFTER, move |it| {
-            it.report_placement(region)
+            it.report_placement(region);
         });
     }
 
