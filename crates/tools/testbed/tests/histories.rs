@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use pointsman_test_support::seeds;
 use pointsman_testbed::history::{Played, Scenario};
-use pointsman_testbed::installation::Rule;
+use pointsman_testbed::installation::{Circumstance, Rule};
 
 /// How many seeds `make test` plays.
 const SEEDS: u32 = 8;
@@ -60,49 +60,36 @@ const EXPECTED: [&str; 23] = [
 struct KnownFailure {
     name: &'static str,
     rule: Rule,
-    /// The time line of the last episode has these texts, in this order.
-    story: &'static [&'static str],
+    /// What must have happened in the episode that breaks the rule.
+    cause: Circumstance,
 }
 
 /// The journal cannot tell that the bar was never written, so the execution no longer gives way.
 const FAILED_BAR_MOVES: KnownFailure = KnownFailure {
     name: "a writer that is back is moved after an attempt to bar it has failed",
     rule: Rule::NoNeedlessMove,
-    story: &["next step: Bar", "sets the role Writer", "next step: Fence"],
+    cause: Circumstance::UnwrittenBar,
 };
 
 /// The same defect, after a daemon has ended in an attempt that had not reached its bar or fence.
 const INTERRUPTED_ATTEMPT_MOVES: KnownFailure = KnownFailure {
     name: "a writer that is back is moved after an attempt was interrupted",
     rule: Rule::NoNeedlessMove,
-    story: &[
-        "checks the role Writer",
-        "is still a standby",
-        "sets the role Writer",
-        "next step: Fence",
-    ],
+    cause: Circumstance::InterruptedAttempt,
 };
 
 /// An execution that has passed its confirmation does not ask again when its reason changes.
 const MISTYPED_CHECK_MOVES: KnownFailure = KnownFailure {
     name: "a writer that is back is moved because a new check of its region has never passed",
     rule: Rule::NoNeedlessMove,
-    story: &[
-        "FAULT BEGINS: a mistyped check",
-        "accepts writes again",
-        "next step: Fence",
-    ],
+    cause: Circumstance::MistypedCheck,
 };
 
 /// The check of the next leader waits until the server ends the frozen site's idle session.
 const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
     name: "a leader that freezes in its promotion delays the next one by `attempt_timeout`",
     rule: Rule::Recovery,
-    story: &[
-        "sets the role Writer",
-        "FAULT BEGINS: a freeze of the daemon",
-        "checks the role Writer",
-    ],
+    cause: Circumstance::FrozenLockHolder,
 };
 
 const KNOWN_FAILURES: [KnownFailure; 4] = [
@@ -114,20 +101,8 @@ const KNOWN_FAILURES: [KnownFailure; 4] = [
 
 impl KnownFailure {
     fn explains(&self, played: &Played) -> bool {
-        let last_episode = played
-            .story
-            .iter()
-            .rposition(|line| line.contains("EPISODE"))
-            .unwrap_or_default();
-        let mut lines = played.story[last_episode..].iter();
-        played
-            .violation
-            .as_ref()
-            .is_some_and(|violation| violation.rule == self.rule)
-            && self
-                .story
-                .iter()
-                .all(|text| lines.any(|line| line.contains(text)))
+        let broken = played.violation.as_ref().map(|violation| violation.rule);
+        broken == Some(self.rule) && played.circumstances.contains(&self.cause)
     }
 }
 

@@ -70,6 +70,7 @@ pub(super) fn play(scenario: &Scenario) -> Played {
         .err();
     Played {
         violation,
+        circumstances: history.it.circumstances,
         story: history.it.story,
         reached: history.it.reached,
     }
@@ -123,6 +124,7 @@ impl<'a> History<'a> {
 
     fn play(&mut self, episode: &Episode) -> Result<(), Violation> {
         let home = self.it.writer();
+        self.it.circumstances.clear();
         self.it
             .note(format_args!("EPISODE: the writer is in {}", REGIONS[home]));
         if episode.ends_cooldown && self.may_be_cooling_down {
@@ -372,7 +374,7 @@ impl<'a> History<'a> {
                 Fault::Mistyped(target),
                 Fault::Throttled(target),
             ]);
-        // Such a check cannot see its application fail.
+        // Limit "Unknown results": such a check starts no failover.
         let is_covered = !has_fault(&[Fault::Throttled(it.writer()), Fault::Mistyped(it.writer())]);
 
         let is_fit = |site: &usize| {
@@ -502,8 +504,8 @@ impl<'a> History<'a> {
         }
     }
 
-    /// While the other sites send clients to a working writer, no site that can know better names
-    /// only the region that has lost it.
+    /// While the other sites send clients to a working writer, no site names only the region that
+    /// has lost it, except within the limit "Site without etcd".
     fn check_answers(&mut self, site: usize) -> Result<(), Violation> {
         let it = &self.it;
         let writer = it.writer();
@@ -537,8 +539,8 @@ impl<'a> History<'a> {
                 .is_some_and(|regions| regions == [old] || (is_isolated && regions.contains(&old)))
         };
 
-        // The manual: an isolated site prefers the regions that were fit until they fell silent. It
-        // cannot know that a region has recovered since.
+        // Limit "Site without etcd": an isolated site prefers only the regions that were fit until
+        // they fell silent.
         let knows_better = is_isolated && self.working_for[writer] >= RECOVERY_SHOWS_WITHIN;
         let wrong = ["shop", "www"]
             .into_iter()

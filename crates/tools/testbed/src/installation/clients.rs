@@ -30,6 +30,8 @@ pub(super) struct Commit {
     /// Its place in the log, and its ID.
     pub index: usize,
     pub id: u32,
+    /// Its server was cut off, so the bound on a loss does not apply to it.
+    pub is_excused: bool,
 }
 
 impl Installation {
@@ -54,6 +56,7 @@ impl Installation {
                 at: self.now,
                 index,
                 id: entries[index].id,
+                is_excused: self.excuses_commit(region),
             });
 
             let outage = self.time_without_commit();

@@ -43,6 +43,8 @@ pub(super) struct Host {
     backlog: Vec<Event>,
     /// When the last pause ended.
     pub resumed_at: Option<Mono>,
+    /// Since when it has been cut off from the sites, and from etcd if it has a guard.
+    pub cut_off_since: Option<Mono>,
     was_paused: bool,
     /// When the standby next tries to connect.
     pub reconnects_at: Mono,

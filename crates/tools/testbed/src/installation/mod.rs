@@ -19,6 +19,7 @@ mod faults;
 mod guards;
 mod hosts;
 mod layout;
+mod loss;
 mod network;
 mod operators;
 mod probes;
@@ -42,7 +43,7 @@ pub use self::layout::{
     CONFIGURATION, Conditions, EU, FRA, LON, Layout, NYC, REGIONS, SITES, US, WORKFLOW, load, setup,
 };
 pub use self::network::Node;
-pub use self::safety::{Rule, Violation};
+pub use self::safety::{Circumstance, Rule, Violation};
 
 use self::clients::Clients;
 use self::etcd::Etcd;
@@ -79,6 +80,8 @@ pub struct Installation {
     pub heartbeat_senders: BTreeSet<usize>,
     /// How often each situation was reached.
     pub reached: BTreeMap<&'static str, u64>,
+    /// What has happened since this was last cleared, and may explain a broken rule.
+    pub circumstances: BTreeSet<Circumstance>,
 
     conditions: Conditions,
     configuration: String,
@@ -133,6 +136,7 @@ impl Installation {
             cloud: Cloud::default(),
             heartbeat_senders: BTreeSet::new(),
             reached: BTreeMap::new(),
+            circumstances: BTreeSet::new(),
             queue: BTreeMap::new(),
             planned: 0,
             faults: Vec::new(),

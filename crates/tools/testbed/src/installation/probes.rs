@@ -107,11 +107,6 @@ impl Installation {
             _ => timeout,
         };
 
-        for region in [EU, US] {
-            if matches!(views[region], NodeView::Answered(_)) {
-                self.note_sighting(site, region);
-            }
-        }
         Round {
             took,
             waited: last_answer.map_or(Duration::ZERO, |last| took.saturating_sub(last)),

@@ -1,5 +1,7 @@
 //! What must never happen. The rules compare what Pointsman does with the true state of the
 //! servers, the links and the clients' ledger. They read nothing from a daemon or a guard.
+//!
+//! A "limit" is a row of `docs/development/oracles.md`. The rules excuse nothing else.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use std::time::Duration;
 use pointsman_base::Mono;
 use pointsman_decide::OrderKind;
 use pointsman_workflow::{
-    Act, DatabaseRole, Effect, Hazard, LOST_AT_LEAST, LOST_TRANSACTIONS, OrderVerb, Outcome,
+    Act, Effect, Hazard, LOST_AT_LEAST, LOST_TRANSACTIONS, OrderVerb, Outcome,
 };
 
 use super::agents::RunningCall;
@@ -16,20 +18,22 @@ use super::layout::{EU, REGIONS, SITES, US};
 use super::network::Node;
 use super::{Fault, Installation, STEP};
 
-/// The checks can see within this time that an outage is over.
+/// Limit "Recent recovery": the checks see within this time that an outage is over.
 const RECOVERY_SHOWS_WITHIN: Duration = Duration::from_secs(12);
 /// A promotion must notice a writer that has been back for this long.
 const RETURN_SHOWS_WITHIN: Duration = Duration::from_secs(3);
-/// The manual: a paused writer commits for 0.25 s after it resumes, and then has its time to stop.
+/// Limit "Resumed host": a paused writer commits for 0.25 s after it resumes, and then has its time
+/// to stop.
 const RESUMED_WRITER_NOTICED: Duration = Duration::from_millis(300);
 /// The manual: with 80 ms between the regions, a partition of this length stops no writer.
 const HARMLESS_PARTITION: Duration = Duration::from_secs(9);
 const HARMLESS_ROUND_TRIP: Duration = Duration::from_millis(80);
 /// Two partitions count as one unless this much time lies between them.
 const PARTITIONS_APART: Duration = Duration::from_secs(5);
-/// The default of `maximum_lag`, and the time between two probes that can pass unseen.
+/// The default of `maximum_lag_time_on_failover`.
 const LOSS_MAX: Duration = Duration::from_secs(10);
-const LOSS_TOLERANCE: Duration = Duration::from_secs(5);
+/// Limit "Estimated loss": the true loss can exceed the estimate by this much.
+const ESTIMATE_ERROR: Duration = Duration::from_secs(5);
 
 /// A site that has reached a writer for this long after a commit knows of that commit.
 const COMMIT_SHOWS_WITHIN: Duration = Duration::from_millis(3500);
@@ -44,7 +48,7 @@ const CRASH_LOOP_ENDS_AFTER: Duration = Duration::from_secs(60);
 pub enum Rule {
     /// Two servers accept commits only if that risk was accepted.
     OneWriter,
-    /// A promotion loses more than `maximum_lag` only with an approval.
+    /// A promotion loses more than `maximum_lag_time_on_failover` only with an approval.
     BoundedLoss,
     /// Every loss is reported, and none as smaller than it is.
     ReportedLoss,
@@ -63,6 +67,19 @@ pub enum Rule {
     Incidents,
     /// The product's code does not panic.
     NoPanic,
+}
+
+/// A fact of the simulated world by which a test recognises a known failure. No rule reads it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Circumstance {
+    /// An attempt was about to bar the writer, and no bar has been written since.
+    UnwrittenBar,
+    /// An attempt to promote was interrupted, and the next call has found the standby unchanged.
+    InterruptedAttempt,
+    /// A move began while the check of the writer's region was mistyped.
+    MistypedCheck,
+    /// The session of a frozen site has held a server's lock.
+    FrozenLockHolder,
 }
 
 /// A broken rule.
@@ -102,8 +119,6 @@ pub(super) struct Safety {
     shown_until: [[Mono; 2]; 3],
     /// The site whose promotion has lost commits that it can know of, until it reports the result.
     must_report_loss: Option<usize>,
-    /// When the probes of each site got answers from each server.
-    seen_at: [[Vec<Mono>; 2]; 3],
     /// When each server ended.
     ended_at: [Vec<Mono>; 2],
     /// The beginning and the last moment of each host's latest separation from etcd.
@@ -192,7 +207,7 @@ impl Installation {
                 self.note_what_shows(site, region);
             }
 
-            // While the checks get only 429, they cannot see that a failure is over.
+            // Limit "Unknown results": checks that get only 429 do not end a failure.
             let is_end_hidden = self.has(Fault::Throttled(region))
                 && now.since(self.safety.failed_at[region]) <= STEP;
             if !self.can_commit(region)
@@ -202,6 +217,7 @@ impl Installation {
                 self.safety.failed_at[region] = now;
             }
 
+            self.note_cut_off(region);
             if !self.reaches_etcd(Node::Database(region)) {
                 let current = self.safety.without_etcd[region]
                     .filter(|(_, last)| now.since(*last) < PARTITIONS_APART);
@@ -242,15 +258,11 @@ impl Installation {
         }
     }
 
-    pub(super) fn note_sighting(&mut self, site: usize, region: usize) {
-        self.safety.seen_at[site][region].push(self.now);
-    }
-
     pub(super) fn note_server_end(&mut self, region: usize) {
         self.safety.ended_at[region].push(self.now);
     }
 
-    /// Nobody can know yet that the last crash of such a server was its last.
+    /// Limit "Crash loop": such a server counts as failed while it is up.
     fn keeps_crashing(&self, region: usize) -> bool {
         let recent = self.safety.ended_at[region]
             .iter()
@@ -292,7 +304,7 @@ impl Installation {
         self.safety.accepts_two_writers = true;
     }
 
-    fn lacked_by(&self, region: usize) -> impl Iterator<Item = &Commit> {
+    pub(super) fn lacked_by(&self, region: usize) -> impl Iterator<Item = &Commit> {
         let entries = self.cluster.servers[region].log.entries();
         self.clients.ledger.iter().filter(|commit| {
             entries
@@ -303,16 +315,14 @@ impl Installation {
 
     /// Checks the first change of an execution that moves the writer away from a region.
     fn check_first_change(&mut self, from: usize, call: &RunningCall) {
-        let is_move = call
-            .call
-            .op
-            .database()
-            .is_some_and(|op| op.role == DatabaseRole::Writer);
         let execution = Some(call.call.execution.0.clone());
-        if !is_move || self.safety.acting == execution {
+        if !call.moves_writer() || self.safety.acting == execution {
             return;
         }
         self.safety.acting = execution;
+        if self.has(Fault::Mistyped(from)) {
+            self.circumstances.insert(Circumstance::MistypedCheck);
+        }
 
         let working_for = self.now.since(self.safety.failed_at[from]);
         if working_for > RECOVERY_SHOWS_WITHIN
@@ -337,6 +347,7 @@ impl Installation {
 
     pub(super) fn check_bar(&mut self, region: usize, call: &RunningCall) {
         self.note(format_args!("  {} is barred", REGIONS[region]));
+        self.circumstances.remove(&Circumstance::UnwrittenBar);
         if region != self.safety.writer {
             return;
         }
@@ -378,17 +389,12 @@ impl Installation {
             self.safety.must_report_loss = Some(call.site);
         }
 
-        // What a writer commits while the site cannot see it is unknowable.
-        let sightings = &self.safety.seen_at[call.site][old];
-        let first_seen = sightings.iter().find(|at| **at > first_lost);
-        let visible_loss = first_seen
-            .zip(sightings.last())
-            .map_or(Duration::ZERO, |(first, last)| last.since(*first));
+        let loss = self.unexcused_loss(region);
         if approved(|hazard| matches!(hazard, Hazard::Loss { .. } | Hazard::UnknownLoss)) {
             self.reach("an operator accepts a loss");
-        } else if visible_loss > LOSS_MAX + LOSS_TOLERANCE {
+        } else if loss > LOSS_MAX + ESTIMATE_ERROR {
             let what = format!(
-                "the promotion loses commits that {} has watched for {visible_loss:.1?}, and nobody is asked",
+                "the promotion by {} loses the commits of {loss:.1?}, and no operator has accepted that",
                 SITES[call.site]
             );
             self.violate(Rule::BoundedLoss, what);
@@ -437,6 +443,9 @@ impl Installation {
                     let what = "a promotion gives way to a writer that its guard must stop";
                     self.violate(Rule::NoNeedlessMove, what.to_owned());
                 }
+            }
+            Outcome::NotApplied { .. } if call.call.act == Act::Observe && call.moves_writer() => {
+                self.circumstances.insert(Circumstance::InterruptedAttempt);
             }
             _ => {}
         }
