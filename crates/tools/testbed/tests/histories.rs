@@ -92,11 +92,19 @@ const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
     cause: Circumstance::FrozenLockHolder,
 };
 
-const KNOWN_FAILURES: [KnownFailure; 4] = [
+/// The guard renews its lease, so it could tell the sites how far its server's log has got.
+const UNREPORTED_WRITER_LOSES: KnownFailure = KnownFailure {
+    name: "a writer that a firewall hides is replaced unasked if its guard reports no state",
+    rule: Rule::BoundedLoss,
+    cause: Circumstance::HiddenWithoutReport,
+};
+
+const KNOWN_FAILURES: [KnownFailure; 5] = [
     FAILED_BAR_MOVES,
     INTERRUPTED_ATTEMPT_MOVES,
     MISTYPED_CHECK_MOVES,
     FROZEN_LEADER_DELAYS,
+    UNREPORTED_WRITER_LOSES,
 ];
 
 impl KnownFailure {
@@ -359,5 +367,11 @@ mod known_failures {
     #[ignore = "known failure"]
     fn a_frozen_leader_does_not_delay_the_next_one() {
         play(87, &FROZEN_LEADER_DELAYS);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_hidden_writer_keeps_its_commits_although_its_guard_reports_no_state() {
+        play(82, &UNREPORTED_WRITER_LOSES);
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::network::Node;
-use super::{Fault, Installation};
+use super::{Circumstance, Fault, Installation};
 
 /// How long a guard without etcd lets its writer run: `failover_after` + 3 s.
 const GUARD_STOPS_AFTER: Duration = Duration::from_secs(13);
@@ -29,22 +29,27 @@ impl Installation {
         !self.is_guarded(region) || self.now.since(since) <= self.time_to_stop(region)
     }
 
+    /// A database host is cut off if it reaches no site and, if it has a guard, not etcd either.
     pub(super) fn note_cut_off(&mut self, region: usize) {
+        let host = Node::Database(region);
+        let is_hidden = !self.reaches_deciding_site(host);
+        let is_guard_heard = self.is_guarded(region) && self.reaches_etcd(host);
+
         let since = self.hosts[region].cut_off_since.unwrap_or(self.now);
-        self.hosts[region].cut_off_since = self.is_cut_off(region).then_some(since);
+        self.hosts[region].cut_off_since = (is_hidden && !is_guard_heard).then_some(since);
+
+        let has_no_report = self.conditions.has_released_units;
+        if is_hidden && is_guard_heard && has_no_report && self.can_commit(region) {
+            self.circumstances.insert(Circumstance::HiddenWithoutReport);
+        }
     }
 
-    /// Whether a database host reaches no site on the side of etcd's quorum and, if it has a guard,
-    /// not etcd either. While no site reaches etcd, every site counts.
-    fn is_cut_off(&self, region: usize) -> bool {
-        let host = Node::Database(region);
-        if self.is_guarded(region) && self.reaches_etcd(host) {
-            return false;
-        }
-
+    /// Whether a host is linked to a site on the side of etcd's quorum. While no site reaches etcd,
+    /// every site counts.
+    fn reaches_deciding_site(&self, host: Node) -> bool {
         let sites = || (0..self.sites.len()).map(Node::Site);
         let has_quorum = sites().any(|site| self.reaches_etcd(site));
-        !sites()
+        sites()
             .filter(|site| !has_quorum || self.reaches_etcd(*site))
             .any(|site| self.are_linked(site, host))
     }

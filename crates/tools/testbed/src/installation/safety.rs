@@ -80,6 +80,8 @@ pub enum Circumstance {
     MistypedCheck,
     /// The session of a frozen site has held a server's lock.
     FrozenLockHolder,
+    /// A writer has worked while it reached etcd but no site, and its guard reports no state.
+    HiddenWithoutReport,
 }
 
 /// A broken rule.
