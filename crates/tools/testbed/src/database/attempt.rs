@@ -212,7 +212,7 @@ impl Attempt {
         let answers = |at: usize| snapshot.reachable().any(|(id, _)| self.server(id) == at);
         let mut sight = Sight::take(world, self.sight.witnessed.clone(), answers);
 
-        // Unknowable: what happens at a fenced server after it has stopped answering.
+        // Limit "Change between steps": a fenced server that has stopped answering may be restored.
         for at in self.fenced.iter().filter(|at| !answers(**at)) {
             sight.servers[*at] = self.sight.servers[*at];
         }

@@ -192,7 +192,7 @@ impl World {
             return;
         };
 
-        // Unknowable: that a connected standby will receive nothing, and that a short session will
+        // Limit "Readiness": a connected standby may receive nothing, and a short session may
         // write.
         let is_predictable = self.cluster.all().all(|at| {
             let server = &servers[at];
@@ -202,8 +202,8 @@ impl World {
             !server.is_congested && !is_cut_off && server.privileged != Some(Privileged::Fleeting)
         });
 
-        // A limit of the rules: after a promotion by hand, only the old fence record shows that the
-        // old writer has nothing of its own. The move replaces that record, and then asks.
+        // The same limit: after a promotion by hand, only the old fence record shows that the old
+        // writer has nothing of its own. The move replaces that record, and then asks.
         let is_reopened = |at: usize| {
             servers[at].is_open()
                 && servers[at]
@@ -213,9 +213,9 @@ impl World {
                     .is_some_and(|record| record.is_fence())
         };
 
-        // Another: a demoted writer no longer shows where its timeline began. The move then asks
-        // about a server on a later timeline, and about one on an earlier timeline that no recorded
-        // promotion has replaced.
+        // The same limit: a demoted writer no longer shows where its timeline began. The move then
+        // asks about a server on a later timeline, and about one on an earlier timeline that no
+        // recorded promotion has replaced.
         let is_apart = |at: usize| {
             let order = servers[at].timeline().cmp(&servers[target].timeline());
             let is_replaced = promotion_in(&servers[at]) < promotion_in(&servers[target]);

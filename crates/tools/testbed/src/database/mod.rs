@@ -15,9 +15,9 @@
 //! | `truth`, `safety` | the acknowledged commits, and what must never happen to them |
 //! | `liveness` | what must succeed |
 //!
-//! The checks use only the ground truth, never a conclusion of the rules. Where no observer could
-//! know the truth, a comment that begins with "Unknowable" says what is exempt. Patroni is not
-//! modelled.
+//! The checks use only the ground truth, never a conclusion of the rules. They excuse only
+//! the limits in `docs/development/oracles.md`, and a comment names the limit in each such place.
+//! Patroni is not modelled.
 
 /// Adds a line to the story. The arguments are evaluated only if a story is kept.
 macro_rules! trace {

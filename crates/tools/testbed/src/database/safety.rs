@@ -1,5 +1,5 @@
 //! What must never happen. Each check compares a step with the truth at the time of the attempt's
-//! last snapshot, because nobody can know what happens between the last observation and the step.
+//! last snapshot, as the limit "Change between steps" allows.
 //!
 //! | rule | statement |
 //! |---|---|
@@ -22,7 +22,7 @@ use super::observe::address;
 use super::server::Holder;
 use super::truth::{Glimpse, Witnessed, numbers, promotion_in};
 
-/// By how many seconds a time that the daemon has measured may differ from the true one.
+/// Limit "Estimated loss": by how many seconds a measured time may differ from the true one.
 const TOLERANCE: u64 = 2;
 
 impl Attempt {
@@ -47,8 +47,8 @@ impl Attempt {
         is_seen && first.any(|entry| dropped.contains(&entry.id))
     }
 
-    /// Unknowable: that a MySQL server has given the same GTIDs to other transactions, if no probe
-    /// saw it lose them.
+    /// Limit "Equal positions": a MySQL server has given the same GTIDs to other transactions, and
+    /// no probe saw it lose them.
     fn shares_gtids(&self, world: &World, one: usize, other: usize) -> bool {
         let [own, others] = [one, other].map(|at| &world.cluster.servers[at].log);
         world.cluster.product.has_gtids()
@@ -68,8 +68,8 @@ impl Attempt {
         }
     }
 
-    /// Unknowable: that two PostgreSQL logs differ under one timeline number, if no probe saw a
-    /// primary lose log.
+    /// Limit "Equal positions": two PostgreSQL logs differ under one timeline number, and no probe
+    /// saw a primary lose log.
     fn is_indistinguishable(&self, world: &World, server: usize, other: usize) -> bool {
         let [own, others] = [server, other].map(|at| &world.cluster.servers[at]);
         own.product == Product::Postgres
@@ -86,18 +86,7 @@ impl Attempt {
     fn is_replaced(&self, world: &World, server: usize, candidate: usize) -> bool {
         let promotion = promotion_in(&world.cluster.servers[candidate])
             .max(self.sight.servers[candidate].promotion);
-        let [own, candidate] = [server, candidate].map(|at| &world.cluster.servers[at]);
-
-        // Unknowable: a promotion in the unreplayed log of a PostgreSQL standby that is on an
-        // earlier timeline.
-        let is_earlier = own.product == Product::Postgres && own.timeline() < candidate.timeline();
-        let replayed = own
-            .applied()
-            .record
-            .as_ref()
-            .and_then(|record| record.notes.promoted)
-            .unwrap_or_default();
-        self.sight.servers[server].promotion < promotion || (is_earlier && replayed < promotion)
+        self.sight.servers[server].promotion < promotion
     }
 
     /// Records the commits of reachable servers whose loss an operator has accepted, with at least
@@ -134,8 +123,8 @@ impl Attempt {
         }
     }
 
-    /// Unknowable: that a server was restarted, has changed its role or has discarded commits since
-    /// the snapshot.
+    /// Limit "Change between steps": a server was restarted, has changed its role or has discarded
+    /// commits since the snapshot.
     fn has_changed(&self, world: &World, at: usize) -> bool {
         let was = self.sight.servers[at];
         let is = &world.cluster.servers[at];
@@ -150,7 +139,7 @@ impl Attempt {
         let lacked = self.lacked(world, server, candidate) & !world.truth.given_up;
 
         // A second primary, or a standby with more log, shows the difference even then.
-        let is_unknowable = !world.cluster.servers[server].is_primary()
+        let looks_equal = !world.cluster.servers[server].is_primary()
             && self.sight.servers[server].position
                 <= world.cluster.servers[candidate].log.end().position
             && self.is_indistinguishable(world, server, candidate);
@@ -158,7 +147,7 @@ impl Attempt {
         if lacked != 0
             && !has_changed
             && !self.is_replaced(world, server, candidate)
-            && !is_unknowable
+            && !looks_equal
         {
             let rule = if self.sight.writer == Some(server) {
                 "rule 3, 4"
@@ -301,14 +290,8 @@ impl Attempt {
             self.note_given_up(world, candidate);
             self.check_consent(world, writer, seen);
             if !self.are_indistinguishable(world, writer, candidate) {
-                // Unknowable: what privileged clients commit at a closed server, which probes do
-                // not take for a writer.
-                self.check_loss(
-                    world,
-                    plan,
-                    [writer, candidate],
-                    lost & !world.truth.privileged & !world.truth.given_up,
-                );
+                let lost = lost & !world.truth.given_up;
+                self.check_loss(world, plan, [writer, candidate], lost);
             }
         }
     }
@@ -360,8 +343,7 @@ impl Attempt {
 
         let bound = most.time.as_secs() + TOLERANCE;
 
-        // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts
-        // that loss.
+        // Limit "Cut-off writer": the range ends when the site could last reach the writer.
         let replicated_at = world.cluster.servers[candidate]
             .log
             .end()
@@ -390,25 +372,14 @@ impl Attempt {
         }
 
         let known = lost & probed;
-
-        // A limit of the probes: they record the number of GTIDs, so each that only the candidate
-        // has hides a lost one.
-        let [own, writers] = [candidate, writer].map(|at| &world.cluster.servers[at].log);
-        let errant = own.len() - own.common_entries(writers);
-        let hidden = if world.cluster.product.has_gtids() {
-            errant as u64
-        } else {
-            0
-        };
-        let size = world.truth.size(known).saturating_sub(hidden);
+        let size = world.truth.size(known);
         let since = self
             .sight
             .witnessed
             .first_seen
             .iter()
             .find(|(_, commits)| commits & known != 0);
-        let exceeds =
-            size > most.log || (hidden == 0 && since.is_some_and(|(at, _)| probed_at > at + bound));
+        let exceeds = size > most.log || since.is_some_and(|(at, _)| probed_at > at + bound);
         let is_approved = self.approved.iter().any(
             |hazard| matches!(hazard, Hazard::Loss { at_least } if at_least.is_none_or(|amount| amount >= size)),
         );
@@ -441,15 +412,7 @@ impl Attempt {
         if lacked != 0 {
             world.reach("commits counted");
             let [own, writers] = [at, writer].map(|at| self.sight.servers[at]);
-
-            // Unknowable: a promotion that the server has received, and not applied.
-            let applied = world.cluster.servers[at]
-                .applied()
-                .record
-                .as_ref()
-                .and_then(|it| it.notes.promoted);
-            let promotion = own.promotion.min(applied.unwrap_or_default());
-            if !self.promotes() && !writers.is_open && writers.promotion < promotion {
+            if !self.promotes() && !writers.is_open && writers.promotion < own.promotion {
                 world.violate(format!(
                     "rule 1: a loss of s{at} is measured against the fenced s{writer}"
                 ));
@@ -601,8 +564,8 @@ impl World {
             .collect();
         let has = |is: fn(&Problem) -> bool| assessment.problems.iter().any(is);
 
-        // Unknowable: anything while all servers are silent, and whether a server writes that does
-        // not answer but has a connected standby.
+        // Limit "Silent servers": `no_writer` is not due while all servers are silent, or while a
+        // standby is connected to a server that does not answer.
         let is_blind = cluster
             .all()
             .all(|at| cluster.probed_role(at) == NodeRole::Silent);

@@ -20,8 +20,6 @@ pub(super) struct Truth {
     pub reachable_at: [u64; SERVERS_MAX],
     /// When a standby last had a message from each server.
     pub heard_at: [u64; SERVERS_MAX],
-    /// The commits that privileged clients have made at a closed server.
-    pub privileged: Commits,
     /// Some server was restored, has lost the end of its log or was promoted by hand, or a timeline
     /// or GTID was used twice.
     pub may_have_diverged: bool,

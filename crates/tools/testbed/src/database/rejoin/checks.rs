@@ -8,7 +8,7 @@
 
 use pointsman_promotion::Kinship;
 use pointsman_promotion::rejoin::wal::Step;
-use pointsman_promotion::rejoin::{Lineage, Method, Replacement};
+use pointsman_promotion::rejoin::{Method, Replacement};
 use pointsman_workflow::{Hazard, LostCommits};
 
 use super::lineage::{claimed, equal_until};
@@ -18,7 +18,7 @@ use crate::database::log::Log;
 use crate::database::truth::{numbers, promotion_in};
 
 impl Run {
-    /// Unknowable: what the writer has lost in a restart since the last observation.
+    /// Limit "Change between steps": the writer may have lost log since the last observation.
     fn has_writer_restarted(&self, world: &World) -> bool {
         world.cluster.servers[self.writer].starts != self.starts[self.writer]
     }
@@ -79,21 +79,15 @@ impl Run {
         world.reach("rejoin: commits saved");
         let covers = |hazard: &Hazard| matches!(hazard, Hazard::Discards { commits, .. } if commits.is_none_or(|most| most >= lost.len() as u64));
 
-        // Unknowable: that two logs differ under one timeline number, once the log file to compare
-        // is gone. The data is saved for that reason.
-        let is_unknowable = self.lineage == Lineage::Unknown;
         if plan.inventory().is_empty() {
             world.violate(format!(
                 "rule 8: the commits {lost:?} of s{at} are in a copy that expires"
             ));
-        } else if self.policy == LostCommits::Ask
-            && !self.approved.iter().any(covers)
-            && !is_unknowable
-        {
+        } else if self.policy == LostCommits::Ask && !self.approved.iter().any(covers) {
             world.violate(format!(
                 "rule 8: the commits {lost:?} of s{at} are given up without an approval"
             ));
-        } else if plan.lost.exact && plan.lost.transactions < lost.len() as u64 && !is_unknowable {
+        } else if plan.lost.exact && plan.lost.transactions < lost.len() as u64 {
             world.violate(format!(
                 "rule 8: the commits {lost:?} of s{at} are counted as {:?}",
                 plan.lost
@@ -105,7 +99,7 @@ impl Run {
         let writer = self.writer;
         let [own, writers] = [at, writer].map(|at| &world.cluster.servers[at]);
 
-        // Unknowable: what the writer has lost in a restart after the server began to follow it.
+        // Limit "Change between steps": the writer has restarted since the server caught up.
         if self
             .reached
             .is_some_and(|(.., starts)| starts != writers.starts)
@@ -113,8 +107,8 @@ impl Run {
             return;
         }
 
-        // Unknowable: that a standby which has just connected has other entries up to the same
-        // position.
+        // Limit "Equal positions": a standby that has just connected may have other entries up to
+        // the same position.
         if !world.cluster.has_prefix_of(at, writer) && own.position() != writers.position() {
             world.violate(format!(
                 "rule 9: s{at} is reported to follow s{writer}, and has other data"

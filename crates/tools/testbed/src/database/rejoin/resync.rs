@@ -106,8 +106,8 @@ impl Run {
             |at: usize| cluster.answers(at) && cluster.servers[at].starts == self.starts[at];
         let is_locked = has_session(at) && cluster.servers[at].lock == Some(Holder::Rejoin);
 
-        // Unknowable: a promotion by hand in the moment between two commands. The attempt ends
-        // instead.
+        // Limit "Change between steps": the attempt ends if the server was promoted by hand between
+        // two commands.
         let is_opened = cluster.servers[at].is_open();
         if !is_locked || is_opened || !has_session(writer) || cluster.servers[writer].lock.is_some()
         {
@@ -137,8 +137,8 @@ impl Run {
         Ok(())
     }
 
-    /// Rule 8, for the server and for all that replicate through it. Unknowable: what a server that
-    /// does not answer has and follows, and what has arrived since the last observation.
+    /// Rule 8, for the server and for all that replicate through it. Limit "Unseen replica": only
+    /// what the servers that answer had at the last observation must be saved.
     fn check_resync(&self, world: &mut World, at: usize, change: Change) {
         let Resync { seen, in_files, .. } = &self.resync;
         let lost = |at: usize| seen[at].map_or(0, |(commits, _)| commits & !self.writers_commits);

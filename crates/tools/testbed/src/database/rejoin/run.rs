@@ -5,7 +5,7 @@ use std::time::Duration;
 use pointsman_base::{Mono, Token};
 use pointsman_promotion::rejoin::wal::{self, Facts, Step};
 use pointsman_promotion::rejoin::{
-    self, Action, Comparison, Course, Installation, Lineage, STALLED_AFTER, Turn,
+    self, Action, Comparison, Course, Installation, STALLED_AFTER, Turn,
 };
 use pointsman_promotion::{AttemptVerdict, ReportedState, Request, Server, Snapshot, resync};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, LostCommits};
@@ -61,7 +61,6 @@ pub(super) struct Run {
     pub starts: Vec<u32>,
     /// The commits that the writer had at the last observation.
     pub writers_commits: Commits,
-    pub lineage: Lineage,
     /// The writer's position when the server was first seen to follow it.
     pub goal: Option<u64>,
     /// The writer at that time, its commits, and how often it had been stopped.
@@ -91,7 +90,6 @@ impl Run {
             writer: at,
             starts: Vec::new(),
             writers_commits: 0,
-            lineage: Lineage::Unknown,
             goal: None,
             reached: None,
             course: Course::new(STEPS_MAX),
@@ -294,8 +292,8 @@ impl Run {
         let server = &world.cluster.servers[self.at];
         let is_locked = server.lock == Some(Holder::Rejoin);
 
-        // Unknowable: a start in the moment between two commands of the agent. The attempt ends
-        // instead.
+        // Limit "Change between steps": the attempt ends if the server was started between two
+        // commands of the agent.
         let is_untouched = !server.is_running() && server.starts == self.starts[at];
         match step {
             Step::Lock if server.lock == Some(Holder::Move) => {
@@ -363,10 +361,10 @@ impl Run {
     fn compare(&mut self, world: &mut World) -> Result<Turn<Step>, Ended> {
         let server = &world.cluster.servers[self.at];
         let writer = &world.cluster.servers[self.writer];
-        self.lineage = lineage(&server.log, &writer.log, world.rng.u32(..8) == 0);
+        let lineage = lineage(&server.log, &writer.log, world.rng.u32(..8) == 0);
         let cut = rejoin::cut(&self.snapshot, &self.request(), self.at, self.writer);
         let comparison = Comparison {
-            lineage: self.lineage,
+            lineage,
             counted: cut.map(|cut| count_by_ids(server, &cut)),
             is_detached: server.is_detached,
             can_rewind: world.rng.u32(..4) > 0,

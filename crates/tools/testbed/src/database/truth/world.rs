@@ -38,27 +38,11 @@ impl Sight {
             .map(|at| Glimpse::of(world, at, answers(at)))
             .collect();
 
-        // Unknowable: a promotion whose outcome the daemon never got, unless a server that answers
-        // has a record of its execution.
-        let has_trace = |promotion: &&Promotion| {
-            let answering = world
-                .cluster
-                .servers
-                .iter()
-                .zip(&servers)
-                .filter(|(_, seen)| seen.answers);
-            let mut records = answering.filter_map(|(server, _)| server.applied().record.as_ref());
-            records.any(|record| execution_of(&record.key) == promotion.execution)
-        };
-
         let unrecorded = world.truth.promotions.last().filter(|last| {
             let server = &world.cluster.servers[last.server];
             !last.is_completed && server.is_primary() && promotion_in(server) == last.token
         });
-        let writer = unrecorded
-            .filter(has_trace)
-            .map(|last| last.server)
-            .or(witnessed.writer);
+        let writer = unrecorded.map(|last| last.server).or(witnessed.writer);
         Self {
             servers,
             witnessed,
@@ -79,7 +63,6 @@ impl World {
         self.cluster.write(at, Change::Commit(number));
         let own = &self.cluster.servers[at].log;
         let size = own.entries().last().map_or(0, |entry| entry.size);
-        self.truth.privileged |= Commits::from(!self.cluster.servers[at].is_open()) << number;
         self.truth.commits.push(Commit {
             at: self.cluster.now,
             size,
@@ -188,8 +171,8 @@ impl Attempt {
     pub fn note_promotion(&self, world: &mut World, server: usize) {
         let seen = &self.sight.servers;
 
-        // Unknowable: that a server is open which no probe has seen so, while the last writer
-        // answers or is demoted.
+        // Limit "Unseen promotion": a server that no probe has seen open is not owed a fence while
+        // the last writer answers or is demoted.
         let is_demoted = |writer: usize| {
             self.snapshot.declarations.get(writer).is_some_and(|it| {
                 it.as_ref()
