@@ -229,14 +229,14 @@ impl Orders {
             .for_each(|given| given.excused = true);
     }
 
-    /// The orders so far may be lost with the history that they belong to.
+    /// Limit "Lost store": the orders so far may be lost with the history that they belong to.
     pub fn excuse_all(&mut self) {
         self.given
             .values_mut()
             .for_each(|given| given.excused = true);
     }
 
-    /// An order that only one site has is lost with that site's disk.
+    /// Limit "Lost store": an order that only one site has is lost with that site's disk.
     pub fn excuse_local(&mut self) {
         self.given
             .values_mut()

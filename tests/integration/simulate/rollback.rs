@@ -1,8 +1,8 @@
 //! The rule that acknowledged state is never lost when the store goes backwards.
 //!
-//! Writes may be lost in three cases only: no site has them any more, an operator has chosen a copy
-//! without them, or a site that could not know of them has continued from the store. In the last
-//! case an operator must be asked later.
+//! The limit "Lost store" in `docs/development/oracles.md` allows a loss in three cases: no site has
+//! the writes any more, an operator has chosen a copy without them, or a site that never had them
+//! has continued from the store. In the last case an operator must be asked later.
 
 use std::collections::BTreeMap;
 

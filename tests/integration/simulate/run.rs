@@ -758,7 +758,7 @@ impl Run<'_> {
     }
 
     fn event(&mut self, site: &str, event: Event) {
-        // A restored store can issue an epoch again, to a site that cannot know of the lost term.
+        // Limit "Lost store": a restored store can issue an epoch again.
         if let Event::Leader {
             leads: true, epoch, ..
         } = event

@@ -94,9 +94,9 @@ const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
 
 /// The guard renews its lease, so it could tell the sites how far its server's log has got.
 const UNREPORTED_WRITER_LOSES: KnownFailure = KnownFailure {
-    name: "a writer that a firewall hides is replaced unasked if its guard reports no state",
+    name: "a writer that a firewall hides is replaced unasked if no report shows that it works",
     rule: Rule::BoundedLoss,
-    cause: Circumstance::HiddenWithoutReport,
+    cause: Circumstance::HiddenWithoutEvidence,
 };
 
 const KNOWN_FAILURES: [KnownFailure; 5] = [
@@ -317,7 +317,7 @@ fn a_page_offers_a_way_out_after_a_fence_that_is_not_replayed() {
 /// Each fails until its defect is fixed. Then remove it from [`KNOWN_FAILURES`], and keep the test.
 mod known_failures {
     use pointsman_testbed::installation::{
-        Conditions, EU, Fault, Installation, Layout, Moment, NYC,
+        Conditions, EU, Fault, Installation, Layout, Moment, NYC, Partition,
     };
 
     use super::*;
@@ -373,5 +373,16 @@ mod known_failures {
     #[ignore = "known failure"]
     fn a_hidden_writer_keeps_its_commits_although_its_guard_reports_no_state() {
         play(82, &UNREPORTED_WRITER_LOSES);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_hidden_writer_keeps_its_commits_although_its_application_cannot_be_checked() {
+        let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
+        it.begin(Fault::Throttled(EU));
+        it.pass(20);
+
+        it.begin(Fault::cut(Partition::HostFromObservers(EU)));
+        it.pass(60);
     }
 }

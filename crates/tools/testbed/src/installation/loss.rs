@@ -38,10 +38,19 @@ impl Installation {
         let since = self.hosts[region].cut_off_since.unwrap_or(self.now);
         self.hosts[region].cut_off_since = (is_hidden && !is_guard_heard).then_some(since);
 
-        let has_no_report = self.conditions.has_released_units;
-        if is_hidden && is_guard_heard && has_no_report && self.can_commit(region) {
-            self.circumstances.insert(Circumstance::HiddenWithoutReport);
+        if is_hidden && is_guard_heard && self.can_commit(region) && !self.shows_work(region) {
+            self.circumstances
+                .insert(Circumstance::HiddenWithoutEvidence);
         }
+    }
+
+    /// Whether a region's guard reports its server's state, and all sites can check its application.
+    fn shows_work(&self, region: usize) -> bool {
+        let checks_application = |site| self.are_linked(Node::Site(site), Node::Web(region));
+        !self.conditions.has_released_units
+            && !self.has(Fault::Throttled(region))
+            && !self.has(Fault::Mistyped(region))
+            && (0..self.sites.len()).all(checks_application)
     }
 
     /// Whether a host is linked to a site on the side of etcd's quorum. While no site reaches etcd,

@@ -35,7 +35,8 @@ const LOSS_MAX: Duration = Duration::from_secs(10);
 /// Limit "Estimated loss": the true loss can exceed the estimate by this much.
 const ESTIMATE_ERROR: Duration = Duration::from_secs(5);
 
-/// A site that has reached a writer for this long after a commit knows of that commit.
+/// Limit "Estimated loss": an estimate may be zero unless its site has reached the writer for this
+/// long after a lost commit.
 const COMMIT_SHOWS_WITHIN: Duration = Duration::from_millis(3500);
 /// The manual: a writer that is down this often within this time is in a crash loop.
 const CRASH_LOOP_CRASHES: usize = 3;
@@ -80,8 +81,9 @@ pub enum Circumstance {
     MistypedCheck,
     /// The session of a frozen site has held a server's lock.
     FrozenLockHolder,
-    /// A writer has worked while it reached etcd but no site, and its guard reports no state.
-    HiddenWithoutReport,
+    /// A writer has worked while it reached etcd but no site. Its guard has reported no state, or a
+    /// site could not check its application.
+    HiddenWithoutEvidence,
 }
 
 /// A broken rule.
@@ -212,6 +214,8 @@ impl Installation {
             // Limit "Unknown results": checks that get only 429 do not end a failure.
             let is_end_hidden = self.has(Fault::Throttled(region))
                 && now.since(self.safety.failed_at[region]) <= STEP;
+
+            // Limit "Majority's view": a writer that most sites cannot reach counts as failed.
             if !self.can_commit(region)
                 || sites_seeing_failure * 2 > self.sites.len()
                 || is_end_hidden
@@ -477,6 +481,7 @@ impl Installation {
         }
         self.reach("a guard stops a writer without a lease");
 
+        // Limit "Failed guard": a guard that is killed or frozen stops its server.
         let is_hurt = self.safety.guard_hurt_at[region]
             .is_some_and(|at| self.now.since(at) < HARMLESS_PARTITION * 3);
         let partition = self.safety.without_etcd[region]
