@@ -317,44 +317,69 @@ fn a_page_offers_a_way_out_after_a_fence_that_is_not_replayed() {
 /// Each fails until its defect is fixed. Then remove it from [`KNOWN_FAILURES`], and keep the test.
 mod known_failures {
     use pointsman_testbed::installation::{
-        Conditions, EU, Fault, Installation, Layout, Moment, NYC, Partition,
+        Conditions, EU, Fault, Installation, LON, Layout, Moment, NYC, Partition,
     };
 
     use super::*;
+
+    fn name_of(played: &Played, failure: &KnownFailure) -> &'static str {
+        if failure.explains(played) {
+            failure.name
+        } else {
+            "another defect"
+        }
+    }
 
     #[track_caller]
     fn play(seed: u64, failure: &KnownFailure) {
         let played = Scenario::new(seed).play();
         if let Some(violation) = &played.violation {
-            let name = if failure.explains(&played) {
-                failure.name
-            } else {
-                "another defect"
-            };
+            let name = name_of(&played, failure);
             panic!("{name}\n{}", explain(seed, violation.rule));
         }
     }
 
-    #[test]
-    #[ignore = "known failure"]
-    fn a_writer_that_is_back_stays_after_a_failed_bar() {
+    /// Lets a minute of a scripted history pass.
+    #[track_caller]
+    fn finish(mut it: Installation, failure: &KnownFailure) {
+        let played = Played {
+            violation: it.run_for(Duration::from_secs(60)).err(),
+            circumstances: it.circumstances,
+            ..Played::default()
+        };
+        if let Some(violation) = &played.violation {
+            let name = name_of(&played, failure);
+            panic!("{name}\n{violation}\n{}", it.story.join("\n"));
+        }
+    }
+
+    /// The only site is killed during a failover, and starts again long after the writer is back.
+    fn interrupted_at(moment: Moment) -> Installation {
         let unattended = ("unreachable_writer: ask", "unreachable_writer: promote");
         let mut it = Installation::new(Conditions::usual(Layout::OneSite, false), &[unattended]);
         it.begin(Fault::PowerCut(EU));
-        it.at_moment(Moment::BeforeBar, |it| it.begin(Fault::SiteKill(NYC)));
+        it.at_moment(moment, |it| it.begin(Fault::SiteKill(NYC)));
         it.within(100, |it| it.has(Fault::SiteKill(NYC)));
 
         it.end(Fault::PowerCut(EU));
         it.pass(90);
         it.repair();
-        it.pass(60);
-        assert_eq!(it.writer(), EU);
+        it
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_writer_that_is_back_stays_after_a_failed_bar() {
+        finish(interrupted_at(Moment::BeforeBar), &FAILED_BAR_MOVES);
     }
 
     #[test]
     #[ignore = "known failure"]
     fn a_writer_that_is_back_stays_after_an_interrupted_attempt() {
-        play(1209, &INTERRUPTED_ATTEMPT_MOVES);
+        finish(
+            interrupted_at(Moment::PromotionBegins),
+            &INTERRUPTED_ATTEMPT_MOVES,
+        );
     }
 
     #[test]
@@ -383,6 +408,23 @@ mod known_failures {
         it.pass(20);
 
         it.begin(Fault::cut(Partition::HostFromObservers(EU)));
-        it.pass(60);
+        finish(it, &UNREPORTED_WRITER_LOSES);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_hidden_writer_keeps_its_commits_although_its_only_witness_is_lost_with_it() {
+        let conditions = Conditions {
+            has_failover_after: true,
+            ..Conditions::usual(Layout::TwoDataCentres, true)
+        };
+        let mut it = Installation::new(conditions, &[]);
+        it.begin(Fault::cut(Partition::Replication));
+        it.begin(Fault::cut(Partition::SiteFromRegion(NYC, EU)));
+        it.begin(Fault::cut(Partition::SiteFromRegion(LON, EU)));
+        it.pass(16);
+
+        it.begin(Fault::RegionPowerCut(EU));
+        finish(it, &UNREPORTED_WRITER_LOSES);
     }
 }

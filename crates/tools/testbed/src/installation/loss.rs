@@ -32,12 +32,15 @@ impl Installation {
     /// A database host is cut off if it reaches no site and, if it has a guard, not etcd either.
     pub(super) fn note_cut_off(&mut self, region: usize) {
         let host = Node::Database(region);
-        let is_hidden = !self.reaches_deciding_site(host);
+        let sites = self.deciding_sites_linked_to(host);
         let is_guard_heard = self.is_guarded(region) && self.reaches_etcd(host);
 
         let since = self.hosts[region].cut_off_since.unwrap_or(self.now);
-        self.hosts[region].cut_off_since = (is_hidden && !is_guard_heard).then_some(since);
+        self.hosts[region].cut_off_since = (sites.is_empty() && !is_guard_heard).then_some(since);
 
+        // A site in the writer's own region can be lost with it, and with what it has seen.
+        let layout = self.conditions.layout;
+        let is_hidden = sites.iter().all(|site| site.region(layout) == Some(region));
         if is_hidden && is_guard_heard && self.can_commit(region) && !self.shows_work(region) {
             self.circumstances
                 .insert(Circumstance::HiddenWithoutEvidence);
@@ -53,14 +56,15 @@ impl Installation {
             && (0..self.sites.len()).all(checks_application)
     }
 
-    /// Whether a host is linked to a site on the side of etcd's quorum. While no site reaches etcd,
-    /// every site counts.
-    fn reaches_deciding_site(&self, host: Node) -> bool {
+    /// The sites on the side of etcd's quorum that reach a host. While no site reaches etcd, every
+    /// site counts.
+    fn deciding_sites_linked_to(&self, host: Node) -> Vec<Node> {
         let sites = || (0..self.sites.len()).map(Node::Site);
         let has_quorum = sites().any(|site| self.reaches_etcd(site));
         sites()
             .filter(|site| !has_quorum || self.reaches_etcd(*site))
-            .any(|site| self.are_linked(site, host))
+            .filter(|site| self.are_linked(*site, host))
+            .collect()
     }
 
     fn is_guarded(&self, region: usize) -> bool {

@@ -81,8 +81,8 @@ pub enum Circumstance {
     MistypedCheck,
     /// The session of a frozen site has held a server's lock.
     FrozenLockHolder,
-    /// A writer has worked while it reached etcd but no site. Its guard has reported no state, or a
-    /// site could not check its application.
+    /// A writer has worked while it reached etcd but no site outside its region. Its guard has
+    /// reported no state, or a site could not check its application.
     HiddenWithoutEvidence,
 }
 
