@@ -242,9 +242,7 @@ impl Installation {
             let own_faults = [
                 Fault::GuardFreeze(region),
                 Fault::GuardKill(region),
-                Fault::GuardRestart(region),
                 Fault::HostPause(region),
-                Fault::EtcdRestore,
             ];
             if own_faults.into_iter().any(|fault| self.has(fault)) {
                 self.safety.guard_hurt_at[region] = Some(now);
@@ -481,7 +479,7 @@ impl Installation {
         }
         self.reach("a guard stops a writer without a lease");
 
-        // Limit "Failed guard": a guard that is killed or frozen stops its server.
+        // Limit "Failed guard": a guard that is killed, frozen or paused stops its server.
         let is_hurt = self.safety.guard_hurt_at[region]
             .is_some_and(|at| self.now.since(at) < HARMLESS_PARTITION * 3);
         let partition = self.safety.without_etcd[region]
