@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: fleet demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages soak test test-changed test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell lint-workflows doc manual deny bench bench-peers dist install package check-tag release-tools release check-release clean
+.PHONY: fleet demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages chaos soak test test-changed test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell lint-workflows doc manual deny bench bench-peers dist install package check-tag release-tools release check-release clean
 
 # debian/rules runs in another directory, and must not inherit a relative BINARY from the command line.
 MAKEOVERRIDES =
@@ -98,6 +98,15 @@ outages:
 	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL)) \
 	    $(addprefix --system=,$(SYSTEM)) $(addprefix --peer=,$(PEER)) $(addprefix --earlier=,$(EARLIER))
 
+# Plays random histories of overlapping faults on the same hosts: one for SEED, or as many as begin within MINUTES. It also
+# takes BINARY, WITHOUT, LAYOUT, PARALLEL and PEER; see docs/development/chaos.md.
+chaos:
+	$(if $(BINARY),,cargo build --locked --bin pointsman)
+	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/chaos.py --root "$$root" \
+	    --binary $(or $(BINARY),$(TARGET_DIR)/debug/pointsman) --logs $(TARGET_DIR)/chaos --seed $(SEED) \
+	    --without '$(WITHOUT)' $(addprefix --minutes=,$(MINUTES)) $(addprefix --layout=,$(LAYOUT)) \
+	    $(addprefix --parallel=,$(PARALLEL)) $(addprefix --peer=,$(PEER))
+
 # Runs three sites for an hour, and checks that their memory, descriptors and stores level off.
 soak:
 	POINTSMAN_TEST_PROFILE=release ./tests/run.sh -- --profile=long --run-ignored=only --no-capture soak::
@@ -126,7 +135,7 @@ PYTHON_SOURCES = benches/fleet config/kafka-agent.py deploy/release tests/change
     tests/outages tests/test_long.py
 lint-python:
 	test -x $(LINTERS)/bin/pip || /usr/bin/python3 -m venv $(LINTERS)
-	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0 confluent-kafka==2.16.2
+	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0 confluent-kafka==2.16.2 sqlalchemy==2.0.40
 	$(LINTERS)/bin/ruff format --config deploy/release/ruff.toml --no-cache --check $(PYTHON_SOURCES)
 	$(LINTERS)/bin/ruff check --config deploy/release/ruff.toml --no-cache $(PYTHON_SOURCES)
 	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict $(PYTHON_SOURCES)

@@ -12,7 +12,7 @@ from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 
 import network
-from evidence import Commit
+from evidence import Commit, RealClient
 from layouts import DATABASES, OFFICE, SERVICE_NAME, WEB_SERVERS, Node, Place
 from protocols import TIMEOUT, PostgresqlSession, Session, resolve, serve_http
 from systems import System
@@ -164,6 +164,9 @@ class Clients:
         for number in range(POOL_SIZE):
             self._start(f"pooled connection {number}", PooledConnection(self._system).order, connection=number)
 
+    def start_real(self, client: RealClient, send: Send) -> None:
+        self._start(client, send, client=client)
+
     def stop(self) -> None:
         self._stopped.set()
         for thread in self._threads:
@@ -178,13 +181,20 @@ class Clients:
         writer = self.writer()
         return writer.place if writer else None
 
-    def _start(self, name: str, send: Send, by_name: bool = False, connection: int | None = None) -> None:
+    def _start(
+        self,
+        name: str,
+        send: Send,
+        by_name: bool = False,
+        connection: int | None = None,
+        client: RealClient | None = None,
+    ) -> None:
         def keep_ordering() -> None:
             previous = None
             while not self._stopped.wait(COMMIT_INTERVAL):
                 order, sent = next(self._orders), time.monotonic()
                 if server := send(order):
-                    self.ledger.append(Commit(order, server, sent, time.monotonic(), by_name, connection))
+                    self.ledger.append(Commit(order, server, sent, time.monotonic(), by_name, connection, client))
                 if server != previous:
                     logging.info("%s %s", name, f"commits at {server.name}" if server else "cannot commit")
                 previous = server

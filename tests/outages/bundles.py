@@ -113,7 +113,8 @@ def upgrade_hosts(lab: Lab) -> None:
     series = Metrics(lab.sites[0]).positive("certificate_expiry_timestamp_seconds")
     kinds = sorted(it["holder"].split()[0] for it in series)
     guards = ["guard", "guard"] if lab.guards else []
-    expect(f"the expiries of all hosts, not {kinds}", kinds == ["agent", "agent", *guards, "site"])
+    expected = ["CA", "CA", "agent", "agent", *(["etcd"] * len(lab.sites)), *guards, "site"]
+    expect(f"the expiries of all hosts, not {kinds}", kinds == expected)
 
 
 def retire_site(lab: Lab) -> None:

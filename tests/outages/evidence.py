@@ -3,12 +3,19 @@
 import math
 import re
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from layouts import Node, Place
 
 COMMAND = re.compile(
     r"""pointsman workflow (?:approve|run|retry) [^\n`]*?--reason (?:"[^"]*"|'[^']*'|\w+)(?: --even-if-[a-z-]+)*"""
 )
+
+
+class RealClient(StrEnum):
+    JDBC = "pgjdbc with HikariCP"
+    SQLALCHEMY = "psycopg with SQLAlchemy"
+    HTTP = "the HTTP client that keeps its connection"
 
 
 @dataclass(frozen=True)
@@ -21,6 +28,7 @@ class Commit:
     by_name: bool
     # The number of the pooled connection, if the pool has sent the order.
     connection: int | None = None
+    client: RealClient | None = None
 
     @property
     def region(self) -> Place:
@@ -38,8 +46,12 @@ class Role:
     # The settings that decide when a commit is acknowledged.
     durability: dict[str, str] = field(default_factory=dict)
 
+    @property
+    def summary(self) -> str:
+        return f"{'writer' if self.is_writer else 'read-only'}, upstream {self.upstream or 'none'}"
+
     def __str__(self) -> str:
-        parts = ["writer" if self.is_writer else "read-only", f"upstream {self.upstream or 'none'}"]
+        parts = [self.summary]
         parts += [f"synchronous standby {name}" for name in sorted(self.synchronous_standbys)]
         parts += [f"{name}={value}" for name, value in sorted(self.durability.items())]
         return ", ".join(parts)
@@ -82,6 +94,11 @@ class Page:
         """The number of lost commits that the page reports."""
         count = re.search(r"(\d+) (?:or more )?transactions? of `\S+` (?:is|are) lost", self.text)
         return int(count[1]) if count else None
+
+    @property
+    def reports_lower_bound(self) -> bool:
+        is_hedged = re.search(r"At least \d+ transactions? of `\S+` (?:is|are) lost", self.text) is not None
+        return is_hedged or self.reports_uncounted_loss
 
     @property
     def reports_uncounted_loss(self) -> bool:
@@ -139,6 +156,17 @@ class Restart:
 
 
 @dataclass(frozen=True)
+class Attachments:
+    """The orders that the writer had at one moment, and those that have reached what is attached to it."""
+
+    orders: set[int]
+    consumed: set[int]
+    replicated: set[int]
+    replica: Node
+    restored: set[int]
+
+
+@dataclass(frozen=True)
 class Evidence:
     ledger: list[Commit]
     # The orders that the writer has at the end; None if there is no writer.
@@ -167,6 +195,7 @@ class Evidence:
     is_clean: bool = False
     # For each site that could be asked just before the repair, the first lines of the incidents in its status.
     incidents: dict[str, list[str]] = field(default_factory=dict)
+    attachments: Attachments | None = None
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,9 @@
-"""Each fault is a context manager that breaks something, and repairs it on exit."""
+"""Each fault is a context manager that breaks something, and repairs it on exit.
 
+A fault of the writer hits the first writer, unless it is given another server.
+"""
+
+import itertools
 import logging
 import shlex
 import signal
@@ -8,18 +12,19 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 
 import network
-from commands import in_parallel
+from commands import expect, in_parallel
 from hosts import Host
 from infrastructure import HOST_TTL
 from installation import CONFIGURATION
 from lab import Lab
-from layouts import DATABASES, NETWORK, RESOLVER, STANDBY, WRITER, Place
+from layouts import DATABASES, NETWORK, RESOLVER, STANDBY, WRITER, Node, Place
 from servers import unable_to_start
 
 Fault = Callable[[Lab], AbstractContextManager[None]]
 # A place, or a function that finds it when the fault begins.
 Where = Place | Callable[[Lab], Place]
 REPLICATION_LAG = 2
+UNIT_NUMBERS = itertools.count(1)
 
 
 def outer_site(lab: Lab) -> Place:
@@ -39,25 +44,25 @@ def nothing(_: Lab) -> AbstractContextManager[None]:
     return nullcontext()
 
 
-def signal_writer(lab: Lab, name: str) -> None:
-    lab.hosts[WRITER].shell(lab.signal_server_command(name), check=False)
+def signal_writer(lab: Lab, name: str, server: Node = WRITER) -> None:
+    lab.hosts[server].shell(lab.signal_server_command(name), check=False)
 
 
 @contextmanager
-def writer_killed(lab: Lab) -> Iterator[None]:
+def writer_killed(lab: Lab, server: Node = WRITER) -> Iterator[None]:
     """The server stays down. A guard would restart it, so with guards it also cannot start."""
-    with unable_to_start(lab) if lab.guards else nullcontext():
-        signal_writer(lab, "KILL")
+    with unable_to_start(lab, server) if lab.guards else nullcontext():
+        signal_writer(lab, "KILL", server)
         yield
-    lab.hosts[WRITER].shell(lab.start_server_command)
+    lab.hosts[server].shell(lab.start_server_command)
 
 
 @contextmanager
-def writer_frozen(lab: Lab) -> Iterator[None]:
+def writer_frozen(lab: Lab, server: Node = WRITER) -> Iterator[None]:
     """The kernel still accepts connections, and a guard keeps running."""
-    signal_writer(lab, "STOP")
+    signal_writer(lab, "STOP", server)
     yield
-    signal_writer(lab, "CONT")
+    signal_writer(lab, "CONT", server)
 
 
 @contextmanager
@@ -74,17 +79,17 @@ def mariadb_socket_enabled(lab: Lab) -> Iterator[None]:
     yield
 
 
-def writer_cut_off(_: Lab) -> AbstractContextManager[None]:
-    return network.cut(WRITER.address, NETWORK)
+def writer_cut_off(_: Lab, server: Node = WRITER) -> AbstractContextManager[None]:
+    return network.cut(server.address, NETWORK)
 
 
-def writer_behind_firewall(lab: Lab) -> AbstractContextManager[None]:
+def writer_behind_firewall(lab: Lab, server: Node = WRITER) -> AbstractContextManager[None]:
     """A new rule admits only the application to the database's port. The guard still reaches etcd."""
-    blocked = [STANDBY, *lab.layout.sites]
+    blocked = [node for node in [*lab.system.servers, *lab.layout.sites] if node != server]
     port = lab.system.session.port
     return network.dropped(
-        *(f"from {node.address} to {WRITER.address} dport {port}" for node in blocked),
-        *(f"from {WRITER.address} to {node.address} sport {port}" for node in blocked),
+        *(f"from {node.address} to {server.address} dport {port}" for node in blocked),
+        *(f"from {server.address} to {node.address} sport {port}" for node in blocked),
     )
 
 
@@ -116,10 +121,14 @@ def link_cut(one: Where, other: Where) -> Fault:
     return lambda lab: network.cut(locate(one, lab).network, locate(other, lab).network)
 
 
+def without_resolver(site: Host) -> AbstractContextManager[None]:
+    """The customer's resolver still reaches the site."""
+    return network.dropped(f"from {site.node.address} to {RESOLVER.address} dport 53")
+
+
 @contextmanager
 def leader_without_resolver(lab: Lab) -> Iterator[None]:
-    """The customer's resolver still reaches the site."""
-    with network.dropped(f"from {lab.leader().node.address} to {RESOLVER.address} dport 53"):
+    with without_resolver(lab.leader()):
         # The addresses of the database servers must expire first.
         time.sleep(HOST_TTL + 10)
         yield
@@ -129,18 +138,20 @@ def leader_without_resolver(lab: Lab) -> Iterator[None]:
 def repeated(host: Host, begin: str, lasts: float, end: str, rests: float) -> Iterator[None]:
     """Alternates between two shell commands, for at most ten minutes."""
     loop = f"while :; do {begin}; sleep {lasts}; {end}; sleep {rests}; done"
-    host.shell(f"systemd-run --unit=fault --property=RuntimeMaxSec=600 sh -c {shlex.quote(loop)}")
+    unit = f"fault-{next(UNIT_NUMBERS)}"
+    host.shell(f"systemd-run --unit={unit} --property=RuntimeMaxSec=600 sh -c {shlex.quote(loop)}")
     yield
-    host.shell(f"systemctl stop fault; {end}")
+    # The unit is gone if the host has rebooted.
+    host.shell(f"systemctl stop {unit} || true; {end}", check=False)
 
 
-def writer_crash_loop(lab: Lab) -> AbstractContextManager[None]:
-    return repeated(lab.hosts[WRITER], lab.signal_server_command("KILL"), 10, lab.start_server_command, 7)
+def writer_crash_loop(lab: Lab, server: Node = WRITER) -> AbstractContextManager[None]:
+    return repeated(lab.hosts[server], lab.signal_server_command("KILL"), 10, lab.start_server_command, 7)
 
 
-def writer_overloaded(lab: Lab) -> AbstractContextManager[None]:
+def writer_overloaded(lab: Lab, server: Node = WRITER) -> AbstractContextManager[None]:
     """The server runs for a fifth of the time, so it is slow but commits."""
-    return repeated(lab.hosts[WRITER], lab.signal_server_command("STOP"), 0.8, lab.signal_server_command("CONT"), 0.2)
+    return repeated(lab.hosts[server], lab.signal_server_command("STOP"), 0.8, lab.signal_server_command("CONT"), 0.2)
 
 
 def packets_lost(_: Lab) -> AbstractContextManager[None]:
@@ -162,11 +173,15 @@ def until_logged(message: str, fault: Fault) -> Fault:
     return brief_fault
 
 
-def leader_starved(lab: Lab) -> AbstractContextManager[None]:
+def starved(lab: Lab, host: Host) -> AbstractContextManager[None]:
     """As on a host that swaps."""
-    leader = lab.leader()
-    pid = int(leader.shell(f"systemctl show --value --property=MainPID {lab.daemon_unit}"))
-    return repeated(leader, f"kill -STOP {pid}", 0.9, f"kill -CONT {pid}", 0.1)
+    pid = int(host.shell(f"systemctl show --value --property=MainPID {lab.daemon_unit}"))
+    expect("the daemon to run", pid)
+    return repeated(host, f"kill -STOP {pid}", 0.9, f"kill -CONT {pid}", 0.1)
+
+
+def leader_starved(lab: Lab) -> AbstractContextManager[None]:
+    return starved(lab, lab.leader())
 
 
 @contextmanager
@@ -212,6 +227,21 @@ def briefly(seconds: float, fault: Fault) -> Fault:
 
 
 @contextmanager
+def switchover(lab: Lab) -> Iterator[None]:
+    """No fault, but the clients pause as in one. The judge flags a refusal, because the writer then stays."""
+    output = lab.command_hosts[0].shell(f"timeout 100 {lab.switchover_command(STANDBY)} 2>&1", check=False)
+    logging.info("%s", output.strip().replace("\n", "\n    "))
+    yield
+
+
+@contextmanager
+def web_server_failing(lab: Lab, region: Place = WRITER.place) -> Iterator[None]:
+    lab.failing_web_servers.add(region)
+    yield
+    lab.failing_web_servers.discard(region)
+
+
+@contextmanager
 def both_web_servers_failing(lab: Lab) -> Iterator[None]:
     """As after a bad release, whose rollback reaches the standby's region first."""
     lab.failing_web_servers.update(DATABASES)
@@ -222,7 +252,8 @@ def both_web_servers_failing(lab: Lab) -> Iterator[None]:
 
 
 @contextmanager
-def etcd_frozen(lab: Lab) -> Iterator[None]:
-    in_parallel(lambda site: site.signal_unit("etcd pointsman-etcd", signal.SIGSTOP), lab.sites)
+def etcd_frozen(lab: Lab, sites: list[Host] | None = None) -> Iterator[None]:
+    """At all sites, unless some are given."""
+    in_parallel(lambda site: site.signal_unit("etcd pointsman-etcd", signal.SIGSTOP), sites or lab.sites)
     yield
-    in_parallel(lambda site: site.signal_unit("etcd pointsman-etcd", signal.SIGCONT), lab.sites)
+    in_parallel(lambda site: site.signal_unit("etcd pointsman-etcd", signal.SIGCONT), sites or lab.sites)

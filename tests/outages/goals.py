@@ -9,8 +9,10 @@ from layouts import Layout
 from report import Result, aligned
 from trials import Trial, select
 
-PEER = "patroni"
-COLUMNS = ["scenario", "goal", "median", "range", "lost", "Patroni", "range", "lost", "ratio", "result"]
+# The limits of ratios apply to the first.
+PEERS = ("patroni", "patroni-tuned")
+PEER_COLUMNS = [column for peer in PEERS for column in [peer, "range", "lost", "ratio"]]
+COLUMNS = ["scenario", "goal", "median", "range", "lost", *PEER_COLUMNS, "result"]
 
 
 @dataclass(frozen=True)
@@ -29,6 +31,7 @@ GOALS = [
     Goal("writer-cut-off", 25, has_peer=True, ratio=0.9),
     Goal("writer-region-power-cut", 28, has_peer=True),
     Goal("writer-frozen", 20, has_peer=True),
+    Goal("switchover", 10, has_peer=True),
     Goal("writer-disk-hangs", 25),
     Goal("writer-disk-full", 25),
     Goal("mariadb-host-power-cut", 25),
@@ -52,14 +55,14 @@ class Series:
 
 
 def timed_trials(goals: list[Goal], first_seed: int, rounds: int) -> list[Trial]:
-    """Each round has its own order, so that the two programs meet the same conditions."""
+    """Each round has its own order, so that the programs meet the same conditions."""
     trials = []
     for seed in range(first_seed, first_seed + rounds):
         one_round = []
         for goal in goals:
             one_round += select(seed, [f"{goal.scenario}.guarded"], Layout.TWO_DATA_CENTRES)
-            if goal.has_peer:
-                one_round += select(seed, [goal.scenario], Layout.TWO_DATA_CENTRES, PEER)
+            for peer in PEERS if goal.has_peer else ():
+                one_round += select(seed, [goal.scenario], Layout.TWO_DATA_CENTRES, peer)
         random.Random(seed).shuffle(one_round)
         trials += one_round
     return [replace(trial, is_timed=True) for trial in trials]
@@ -88,10 +91,12 @@ def judge_goals(goals: list[Goal], results: list[Result]) -> tuple[str, bool]:
     """Returns the table, and whether all goals are met."""
     rows, are_met = [COLUMNS], True
     for goal in goals:
-        own, peer = series(results, goal, None), series(results, goal, PEER)
-        met, measured = is_met(goal, own, peer), ratio(own, peer)
+        own, peers = series(results, goal, None), [series(results, goal, peer) for peer in PEERS]
+        met = is_met(goal, own, peers[0])
         are_met &= met
-        limit = f"{goal.seconds:g} s" + (f", ratio {goal.ratio:g}" if goal.ratio else "")
-        ending = [f"{measured:.2f}" if measured else "-", "met" if met else "MISSED"]
-        rows.append([goal.scenario, limit, *own.cells(), *peer.cells(), *ending])
+
+        cells = [goal.scenario, f"{goal.seconds:g} s" + (f", ratio {goal.ratio:g}" if goal.ratio else ""), *own.cells()]
+        for peer in peers:
+            cells += [*peer.cells(), f"{measured:.2f}" if (measured := ratio(own, peer)) else "-"]
+        rows.append([*cells, "met" if met else "MISSED"])
     return aligned(rows), are_met

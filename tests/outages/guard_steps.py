@@ -11,7 +11,7 @@ from http.client import HTTPException
 
 import network
 from commands import expect, until
-from faults import signal_writer, writer_cut_off
+from faults import signal_writer, web_server_failing, writer_cut_off
 from guards import GUARD, keys_in_etcd, signal_command, until_guarded, without_automation
 from installation import UNITS
 from lab import Lab
@@ -118,7 +118,8 @@ ExecStop=/bin/sleep {STEP_TIME}
     def during_confirmation(self, lab: Lab) -> Iterator[None]:
         """The guard exits when it reads the bar. Its next process would confirm the stop, and gets the signal."""
         host, first = lab.hosts[WRITER], guard_process(lab)
-        with no_commit_without_lease(lab), database_port_blocked(lab):
+        # A hidden writer whose application passes its check would be barred only after an approval.
+        with no_commit_without_lease(lab), database_port_blocked(lab), web_server_failing(lab):
             until("the barred guard to exit", lambda: guard_process(lab) != first, seconds=110, interval=0.25)
             with writer_cut_off(lab) if self.is_cut else nullcontext():
                 until("the guard to be restarted", lambda: guard_process(lab), seconds=20, interval=0.02)

@@ -5,6 +5,7 @@ import re
 import shutil
 import signal
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import network
@@ -96,6 +97,15 @@ class Host:
                 log.write(f"# {script}\n{output}\n")
         return output
 
+    def lines_of(self, script: str, name: str) -> Iterator[str]:
+        """The standard output of a command, while it runs. Its errors go to `name.log`."""
+        command = [*self._enter(), "bash", "-ec", script]
+        with (
+            (self._logs / f"{name}.log").open("a") as log,
+            subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True) as it,
+        ):
+            yield from it.stdout or ()
+
     def signal_unit(self, unit: str, number: signal.Signals) -> None:
         """Signals the processes of a unit, if it has any."""
         self.shell(f"systemctl kill --signal={number.name} {unit}", check=False)
@@ -113,8 +123,11 @@ class Host:
     def append(self, name: str, text: str) -> None:
         self.write(name, self.read(name) + text)
 
+    def journal(self, output: str) -> str:
+        return run("journalctl", "--root", self._root, "--merge", f"--output={output}", check=False)
+
     def save_logs(self) -> None:
-        journal = run("journalctl", "--root", self._root, "--merge", "--output=short-precise", check=False)
+        journal = self.journal("short-precise")
         # At this distance, etcd reports almost every request as slow.
         lines = [line for line in journal.splitlines(keepends=True) if not SLOW_REQUEST.search(line)]
         (self._logs / "journal.log").write_text("".join(lines))

@@ -30,6 +30,10 @@ FAILBACK_TIME = f"{datetime.now(UTC) + timedelta(hours=12):%H:%M}"
 Adaptation = Callable[[Host, str], None]
 
 
+class InstallError(StepError):
+    """`pointsman install` itself has failed."""
+
+
 class PrintedStep(TypedDict):
     text: str
     site: str | None
@@ -125,7 +129,12 @@ def over_ssh(lab: Lab, printed: str, options: str = "") -> Report:
     ssh, address, sudo, *command, redirection, bundle = printed.split()
     if (ssh, sudo, redirection) != ("ssh", "sudo", "<"):
         raise StepError(f"cannot follow the printed command: {printed}")
-    output = with_bundle(lab, host_at(lab, address), bundle, f"{' '.join(command)} -o json {options}")
+    host = host_at(lab, address)
+    lab.bundles[host.node] = bundle
+    try:
+        output = with_bundle(lab, host, bundle, f"{' '.join(command)} -o json {options}")
+    except StepError as error:
+        raise InstallError(error) from error
     report: Report = json.loads(output)
     return report
 

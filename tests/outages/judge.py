@@ -6,17 +6,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from evidence import Commit, Evidence, Failback, Page, Pool, Prediction, Role
+from evidence import Commit, Evidence, Failback, Page, Pool, Prediction, RealClient, Role
 from layouts import STANDBY, WRITER
+from limits import HARMLESS_PAUSE, MAXIMUM_LAG
 
 # Without a printed bound, the other rules are still checked with this one.
 ASSUMED_BOUND = 90
-# A resolver needs some seconds to give up on a lost name server.
-HARMLESS_PAUSE = 5
 # Well above the usual time between two orders.
 SHORTEST_COUNTED_PAUSE = 1.5
-# The default of `maximum_lag_time_on_failover`.
-MAXIMUM_LAG = 10
 # The time to fence an unguarded old writer after its return.
 FENCE_TIME = 30
 # The time from a dial until every client of a proxy works again.
@@ -64,6 +61,7 @@ class Flag(StrEnum):
     """docs/development/outages.md explains each."""
 
     ERROR = "error"
+    NOT_INSTALLED = "not-installed"
     FAILED_COMMAND = "failed-command"
     WRONG_OUTCOME = "wrong-outcome"
     NO_RECOVERY = "no-recovery"
@@ -83,6 +81,11 @@ class Flag(StrEnum):
     LOST_REQUESTS = "lost-requests"
     STUCK_POOL = "stuck-pool"
     CHANGED_ROLES = "changed-roles"
+    STUCK_DRIVER = "stuck-driver"
+    STUCK_HTTP_CLIENT = "stuck-http-client"
+    MISSED_CHANGES = "missed-changes"
+    STALE_REPLICA = "stale-replica"
+    ARCHIVE_GAP = "archive-gap"
 
 
 Findings = Iterator[tuple[Flag, str]]
@@ -132,6 +135,8 @@ def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
         check_incidents(evidence),
         check_proxies(evidence),
         check_pool(evidence.ledger, evidence.pool),
+        check_real_clients(evidence.ledger, evidence.pool),
+        check_attachments(evidence),
     )
     return Verdict(dict(findings), measure(evidence))
 
@@ -365,19 +370,55 @@ def working_periods(ledger: list[Commit]) -> list[list[Commit]]:
     return periods
 
 
+def longest_wait(ledger: list[Commit], own: list[Commit]) -> float:
+    """The longest time for which a client had no commit at the server at which the customer was committing."""
+    waits = [0.0]
+    for period in working_periods(ledger):
+        writer, start, end = period[0].server, period[0].acknowledged, period[-1].acknowledged
+        times = sorted(it.acknowledged for it in own if it.server == writer and start < it.acknowledged < end)
+        waits += [later - earlier for earlier, later in itertools.pairwise([start, *times, end])]
+    return max(waits)
+
+
 def check_pool(ledger: list[Commit], pool: Pool | None) -> Findings:
     """While the customer commits at a server, each pooled connection must do so too, soon after the TTL."""
     if pool is None:
         return
     limit = pool.ttl + POOL_DELAY
-    for period, connection in itertools.product(working_periods(ledger), range(pool.size)):
-        writer, start, end = period[0].server, period[0].acknowledged, period[-1].acknowledged
-        own = (it.acknowledged for it in ledger if it.connection == connection and it.server == writer)
-        times = [start, *(time for time in own if start < time < end), end]
-        pause = max(later - earlier for earlier, later in itertools.pairwise(times))
-        if pause > limit:
-            finding = f"a pooled connection had no commit at the working writer {writer.name} for {pause:.1f} s"
+    for connection in range(pool.size):
+        if (wait := longest_wait(ledger, [it for it in ledger if it.connection == connection])) > limit:
+            finding = f"a pooled connection had no commit at the working writer for {wait:.1f} s"
             yield Flag.STUCK_POOL, f"{finding}; the limit is {limit} s"
+
+
+def check_real_clients(ledger: list[Commit], pool: Pool | None) -> Findings:
+    """The same for each real client, from its first commit on."""
+    waits = {}
+    for client in RealClient:
+        if pool and (own := [it for it in ledger if it.client is client]):
+            wait = longest_wait([it for it in ledger if it.acknowledged > own[0].acknowledged], own)
+            if wait > pool.ttl + POOL_DELAY:
+                waits[client] = f"{client} had no commit at the working writer for {wait:.1f} s"
+
+    if finding := waits.pop(RealClient.HTTP, None):
+        yield Flag.STUCK_HTTP_CLIENT, finding
+    if waits:
+        yield Flag.STUCK_DRIVER, "; ".join(waits.values())
+
+
+def check_attachments(evidence: Evidence) -> Findings:
+    """Each must have all of the writer's orders, unless a page says what it lacks."""
+    if (found := evidence.attachments) is None:
+        return
+    rules = [
+        (Flag.MISSED_CHANGES, "the logical consumer", found.consumed, r"[Cc]onsumer[^.]* (miss|lack|skip)"),
+        (Flag.STALE_REPLICA, "the read replica", found.replicated, re.escape(found.replica.address)),
+        (Flag.ARCHIVE_GAP, "a restore from the archive", found.restored, "WAL archive"),
+    ]
+    for flag, name, orders, warning in rules:
+        is_paged = any(re.search(warning, page.without_details) for page in pages_since_fault(evidence))
+        if (missing := found.orders - orders) and not is_paged:
+            yield flag, f"{name} lacks {len(missing)} of {len(found.orders)} orders, and no page says so"
 
 
 def renamed(roles: dict[str, Role], names: dict[str, str]) -> dict[str, Role]:

@@ -41,6 +41,8 @@ class Mariadb(System):
         # The unit waits 5 s before it restarts a crashed server.
         restart_allowance=10,
     )
+    # A rejoin needs the data in a subdirectory, which it can rename.
+    data = f"{HOME}/data"
 
     def start(self) -> None:
         self._allow_backups()
@@ -60,7 +62,7 @@ class Mariadb(System):
         first = self.hosts[WRITER]
         first.shell("ssh-keygen -q -t ed25519 -N '' -f /root/backup")
         for host in self.server_hosts:
-            # The package has made a database here. A rejoin needs the data in a subdirectory, which it can rename.
+            # The package has made a database here.
             host.shell(f"find {HOME} -mindepth 1 -delete; usermod --home {HOME} --shell /bin/sh --password '*' mysql")
             host.write(f"{HOME}/.ssh/id_ed25519", first.read("/root/backup"))
             host.write(f"{HOME}/.ssh/authorized_keys", f'restrict,command="{BACKUP}" {first.read("/root/backup.pub")}')
@@ -75,7 +77,7 @@ class Mariadb(System):
             server_id = {1 + self.servers.index(host.node)}
             bind_address = 0.0.0.0
             skip_name_resolve
-            datadir = {HOME}/data
+            datadir = {self.data}
             log_bin = binlog
             relay_log = relay
             log_slave_updates = ON
@@ -108,3 +110,9 @@ class Mariadb(System):
             upstream=self.name_of(fields["Master_Host"]) if is_replicating else None,
             durability={name: fields[name] for name in DURABILITY_SETTINGS},
         )
+
+
+class DefaultMariadb(Mariadb):
+    """With the data where every distribution has it."""
+
+    data = HOME

@@ -13,10 +13,14 @@ from commands import StepError, run
 from layouts import ROUTER, Node, Place
 
 ROUND_TRIP = 0.080
+# etcd's members are never equally far away, and the nearest one need not be the leader.
+NEIGHBOURS = [(Place.EU_WEST, Place.LONDON), (Place.US_EAST, Place.TORONTO)]
+NEIGHBOURS_ROUND_TRIP = 0.020
 # Large packets make a copy of the database cheap for the delay line.
 MTU = 9000
 DELAY_TABLE = 100
 DELAY_PRIORITY = 30000
+DROP_PRIORITIES = itertools.count(10)
 CLONE_NEWNET = 0x40000000
 LIBC = ctypes.CDLL(None, use_errno=True)
 DELAY_LINES: list[subprocess.Popen[bytes]] = []
@@ -30,14 +34,19 @@ def namespace(node: Node) -> Path:
     return Path("/run/netns") / node.name
 
 
-def start_router() -> None:
+def start_router(is_even: bool = False) -> None:
+    """`is_even`: all data centres are `ROUND_TRIP` apart."""
     if run("ip", "link", "show", "up"):
         raise StepError("a scenario needs a new network namespace; start it with `make outages`")
     for key, value in {"ip_forward": 1, "conf/all/rp_filter": 0, "conf/default/rp_filter": 0}.items():
         Path("/proc/sys/net/ipv4", key).write_text(str(value))
     ip("link set lo up", f"address add {ROUTER}/32 dev lo", "route add blackhole default")
-    data_centres = [place.network for place in Place if place is not Place.OUTSIDE]
-    start_delay_line("delay", DELAY_TABLE, ROUND_TRIP, list(itertools.combinations(data_centres, 2)))
+
+    near = [] if is_even else NEIGHBOURS
+    far = [it for it in itertools.combinations(Place, 2) if Place.OUTSIDE not in it and it not in near]
+    start_delay_line("delay", DELAY_TABLE, ROUND_TRIP, [(one.network, other.network) for one, other in far])
+    if near:
+        start_delay_line("near", DELAY_TABLE - 1, NEIGHBOURS_ROUND_TRIP, [(a.network, b.network) for a, b in near])
 
 
 def start_delay_line(device: str, table: int, round_trip: float, links: list[tuple[str, str]]) -> None:
@@ -93,7 +102,9 @@ def cut(one: str, *others: str) -> AbstractContextManager[None]:
 @contextmanager
 def dropped(*selectors: str) -> Iterator[None]:
     """Drops the packets that match a selector of `ip rule`."""
-    rules = [f"priority 1 {selector} blackhole" for selector in selectors]
+    # Faults that overlap may have the same selector, and the kernel refuses a second equal rule.
+    priority = next(DROP_PRIORITIES)
+    rules = [f"priority {priority} {selector} blackhole" for selector in selectors]
     ip(*(f"rule add {rule}" for rule in rules))
     yield
     ip(*(f"rule delete {rule}" for rule in rules))

@@ -33,11 +33,13 @@ class Operator:
         due = [page for page in unread if page.is_question] or (unread if is_overdue else [])
         if not due or not (site := next(filter(is_reachable, self._lab.sites), None)):
             return
-        page = due[-1]
+        self.follow(site, due[-1], due[-1].command or "")
+
+    def follow(self, site: Host, page: Page, command: str) -> None:
         self.actions.append(Action(time.monotonic(), page))
-        output = self._paste(site, page.command or "")
+        output = self._paste(site, command)
         # A refusal prints the command that overrides it.
-        if override := next((command for command in COMMAND.findall(output) if "--even-if-" in command), None):
+        if override := next((it for it in COMMAND.findall(output) if "--even-if-" in it), None):
             self._paste(site, override)
 
     def _paste(self, site: Host, command: str) -> str:

@@ -22,9 +22,9 @@ PARTITIONS = ((5, 20.0), (9, 20.25), (SHORT_PARTITION, 20.25), (SHORT_PARTITION,
 RECONNECTION_TIME = 20
 
 
-def backbone_cut() -> AbstractContextManager[None]:
-    others = (place.network for place in Place if place not in (WRITER.place, Place.OUTSIDE))
-    return network.cut(WRITER.place.network, *others)
+def backbone_cut(region: Place = WRITER.place) -> AbstractContextManager[None]:
+    others = (place.network for place in Place if place not in (region, Place.OUTSIDE))
+    return network.cut(region.network, *others)
 
 
 def region_named_by(server: Node) -> Place | None:

@@ -1,6 +1,6 @@
 """Plays one trial. run.py starts it in new namespaces, which end all hosts and clients when it exits.
 
-Arguments: SEED TRIAL LAYOUT IMAGE LOGS judged|timed [PEER]
+Arguments: IMAGE LOGS SEED TRIAL LAYOUT judged|timed [PEER]
 """
 
 import json
@@ -24,15 +24,15 @@ import meeting
 import network
 import patroni
 import proxies
+import real_clients
 from application import POOL_SIZE, Clients, ServersInTurn, WebServer, order_by_name
-from commands import StepError, in_parallel, run, until
+from commands import StepError, expect, in_parallel, run, until
 from evidence import Evidence, Failback, Page, Pool, Prediction, Role, printed_bound, question_bound
 from hosts import CGROUPS, Host
-from installation import install
+from installation import InstallError, install
 from judge import (
     ASSUMED_BOUND,
     FENCE_TIME,
-    HARMLESS_PAUSE,
     POOL_DELAY,
     Flag,
     Outcome,
@@ -46,6 +46,8 @@ from judge import (
 )
 from lab import Lab
 from layouts import DATABASES, OFFICE, SERVICE_NAME, STANDBY, WEB_SERVERS, WRITER, Layout
+from limits import HARMLESS_PAUSE
+from lived_in import APPLICATIONS, LivedIn
 from on_call import Operator
 from pager import Pager
 from protocols import resolve_with_ttl
@@ -73,6 +75,22 @@ def errors_of(site: Host, commands: tuple[str, ...]) -> Iterator[str]:
             yield str(error)
 
 
+def predict(sites: list[Host], is_region_lost: bool) -> Prediction:
+    """What the first site predicts for the loss of the writer's host, or of its region."""
+    # Each site tests when it is asked, so the last one has new results of all.
+    expect("a site to answer", sites)
+    outputs = [site.shell("pointsman workflow ready -o json || true") for site in reversed(sites)]
+    workflows = json.loads(outputs[-1])
+    if isinstance(workflows, dict):
+        raise StepError(f"`workflow ready` failed: {workflows}")
+
+    for rehearsal in (it for workflow in workflows for it in workflow.get("rehearsals", [])):
+        logging.info("predicted: %s", rehearsal)
+        if ("writer_of" not in rehearsal["lost"]) == is_region_lost:
+            return Prediction(rehearsal["result"], rehearsal.get("why", ""), rehearsal.get("within_seconds"))
+    return Prediction("none")
+
+
 class Play:
     lab_type = Lab
 
@@ -88,7 +106,7 @@ class Play:
         self.roles_before: dict[str, Role] = {}
 
     def set_up(self) -> None:
-        network.start_router()
+        network.start_router(is_even=self.trial.is_timed)
         network.attach(OFFICE)
         self.pager.start()
         for web_server in self.web_servers:
@@ -116,6 +134,8 @@ class Play:
         logging.info("the TTL is %s s", ttl)
         self.pool = Pool(POOL_SIZE, ttl)
         self.clients.start_pool()
+        if isinstance(self.system, LivedIn):
+            real_clients.start(self.lab.hosts[APPLICATIONS], self.clients, self.web_servers)
 
     def start_service(self) -> None:
         if self.trial.scenario.by_hand:
@@ -146,13 +166,7 @@ class Play:
         is_rehearsed = cause in (WRITER_REFUSES, WRITER_IS_SILENT, WRITER_IS_DOWN, WRITER_REGION_IS_LOST)
         if not is_rehearsed and self.trial.right is not Outcome.ELECTION:
             return None
-        # Each site tests when it is asked, so the last one has new results of all.
-        outputs = [site.shell("pointsman workflow ready -o json || true") for site in reversed(self.lab.sites)]
-        for rehearsal in (it for workflow in json.loads(outputs[-1]) for it in workflow.get("rehearsals", [])):
-            logging.info("predicted: %s", rehearsal)
-            if ("writer_of" not in rehearsal["lost"]) == (cause == WRITER_REGION_IS_LOST):
-                return Prediction(rehearsal["result"], rehearsal.get("why", ""), rehearsal.get("within_seconds"))
-        return Prediction("none")
+        return predict(self.lab.sites, is_region_lost=cause == WRITER_REGION_IS_LOST)
 
     def play_history(self) -> None:
         choices = self.trial.choices("events")
@@ -188,10 +202,11 @@ class Play:
         self.watch_return(fault, repair)
         end = time.monotonic()
         # The clients continue, so the ledger must be copied before the rows are read.
-        ledger = list(self.clients.ledger)
+        ledger, writer = list(self.clients.ledger), self.clients.writer()
         return Evidence(
             ledger=ledger,
             rows=self.rows(),
+            attachments=self.system.attachments(writer) if writer else None,
             pages=list(self.pager.pages),
             actions=self.operator.actions,
             printed_bound=bound,
@@ -323,7 +338,7 @@ class Play:
             for commit in list(self.clients.ledger):
                 clock = datetime.fromtimestamp(commit.acknowledged + offset).time()
                 client = "customer" if commit.by_name else "job" if commit.connection is None else "pool"
-                print(clock, commit.order, commit.server.name, client, sep="\t", file=file)
+                print(clock, commit.order, commit.server.name, commit.client or client, sep="\t", file=file)
 
 
 class ProxyPlay(Play):
@@ -354,7 +369,7 @@ class PatroniPlay(Play):
     lab_type = patroni.PatroniLab
 
     def start_service(self) -> None:
-        patroni.install(self.lab)
+        patroni.install(self.lab, self.trial.peer or "patroni")
         self.clients.start(ServersInTurn().order)
 
     def bound(self) -> None:
@@ -372,23 +387,27 @@ class PatroniPlay(Play):
 
     def record_status(self) -> None:
         with suppress(StepError):
-            self.lab.hosts[STANDBY].shell("date; timeout 5 patronictl -c /etc/patroni/config.yml list 2>&1")
+            self.lab.hosts[STANDBY].shell(f"date; timeout 5 {patroni.PATRONICTL} list 2>&1")
 
 
-PEERS = {"patroni": PatroniPlay}
+PEERS = dict.fromkeys(patroni.SETTINGS, PatroniPlay)
 
 
-def main(seed: str, name: str, layout: str, image: str, directory: str, mode: str, peer: str | None = None) -> None:
+def prepare_namespaces() -> None:
     if os.getpid() != 1:
-        sys.exit("a trial needs its own namespaces; start it with `make outages`")
+        sys.exit("a trial needs its own namespaces; start it with `make outages` or `make chaos`")
     logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S")
-    (trial,) = select(int(seed), [name], Layout(layout), peer)
-    trial = replace(trial, is_timed=mode == "timed")
-    logs = Path(directory)
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     # The hosts' systemd sees only the trial's own control group.
     run("umount", "--lazy", CGROUPS)
     run("mount", "-t", "cgroup2", "cgroup2", CGROUPS)
+
+
+def main(image: str, directory: str, seed: str, name: str, layout: str, mode: str, peer: str | None = None) -> None:
+    prepare_namespaces()
+    (trial,) = select(int(seed), [name], Layout(layout), peer)
+    trial = replace(trial, is_timed=mode == "timed")
+    logs = Path(directory)
     own = ProxyPlay if trial.scenario.proxies else Play
     play = (PEERS[peer] if peer else own)(trial, image, logs)
     verdict = Verdict({})
@@ -406,7 +425,9 @@ def main(seed: str, name: str, layout: str, image: str, directory: str, mode: st
             if trial.scenario.fails_back and not peer and Flag.NO_RECOVERY not in verdict.findings:
                 verdict = verdict.with_findings(judge_failback(play.play_failback(evidence)))
     except StepError as error:
-        verdict = verdict.with_findings({Flag.ERROR: str(error)})
+        verdict = verdict.with_findings(
+            {Flag.NOT_INSTALLED if isinstance(error, InstallError) else Flag.ERROR: str(error)}
+        )
     finally:
         play.clients.stop()
         play.save_logs(logs)

@@ -11,7 +11,8 @@ from systems import IMPATIENTLY, Service, System
 
 POSTGRESQL_UNIT = "postgresql@15-main"
 PSQL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -qAt -v ON_ERROR_STOP=1"
-PG_CTL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D /var/lib/postgresql/15/main"
+DATA = "/var/lib/postgresql/15/main"
+PG_CTL = f"runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D {DATA}"
 SETTINGS = "/etc/postgresql/15/main/conf.d"
 ACCESS_FILE = "/etc/postgresql/15/main/pg_hba.conf"
 # They do not admit Pointsman.

@@ -61,11 +61,37 @@ def own_cgroup() -> Path:
     return Path(mounts[0] + Path("/proc/self/cgroup").read_text().rpartition("0::")[2].strip())
 
 
+class Launcher:
+    """Runs scripts in new namespaces, which end all hosts and clients when the script exits."""
+
+    def __init__(self, image: str) -> None:
+        self._image = image
+        self._starting = threading.Lock()
+        self.interrupted = threading.Event()
+
+    def run(self, script: str, logs: Path, arguments: list[str], start_interval: float) -> None:
+        """The next script starts no sooner than `start_interval` after this one."""
+        group = own_cgroup() / f"outages-{os.getpid()}-{logs.name}"
+        command = [sys.executable, "-B", str(Path(__file__).with_name(script)), self._image, str(logs), *arguments]
+        try:
+            with self._starting, (logs / "timeline.log").open("a") as log:
+                # Not earlier, because a systemd that `make test` starts removes empty groups.
+                prefix = [*in_cgroup(group), "timeout", "--signal=KILL", str(TRIAL_TIMEOUT), *NAMESPACES]
+                process = subprocess.Popen(
+                    [*prefix, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+                )
+                self.interrupted.wait(start_interval)
+            while process.poll() is None and not self.interrupted.wait(1):
+                pass
+            process.kill()
+            process.wait()
+        finally:
+            remove_cgroup(group)
+
+
 class Runner:
     def __init__(self, image: str, logs: Path) -> None:
-        self._image, self._logs = image, logs
-        self._starting = threading.Lock()
-        self._interrupted = threading.Event()
+        self._launcher, self._logs = Launcher(image), logs
 
     def play_all(self, trials: list[Trial], parallel: int) -> list[Result]:
         with ThreadPoolExecutor(parallel) as pool:
@@ -73,7 +99,7 @@ class Runner:
                 longest_first = sorted(trials, key=lambda it: (not it.scenario.pool, history.failback not in it.events))
                 return sorted(pool.map(self._play, longest_first), key=lambda result: trials.index(result.trial))
             finally:
-                self._interrupted.set()
+                self._launcher.interrupted.set()
 
     def play_in_groups(self, trials: list[Trial], size: int) -> list[Result]:
         groups = (trials[start : start + size] for start in range(0, len(trials), size))
@@ -89,7 +115,7 @@ class Runner:
                     meeting.release(list(plays), lambda logs: plays[logs].done())
                     time.sleep(0.5)
             except KeyboardInterrupt:
-                self._interrupted.set()
+                self._launcher.interrupted.set()
                 raise
             return [play.result() for play in plays.values()]
 
@@ -107,33 +133,9 @@ class Runner:
         return result
 
     def _play_in_namespaces(self, trial: Trial, logs: Path) -> Verdict:
-        group = own_cgroup() / f"outages-{os.getpid()}-{logs.name}"
-        script = str(Path(__file__).with_name("play.py"))
-        command = [
-            sys.executable,
-            "-B",
-            script,
-            str(trial.seed),
-            trial.name,
-            trial.layout.value,
-            self._image,
-            str(logs),
-            "timed" if trial.is_timed else "judged",
-            *([trial.peer] if trial.peer else []),
-        ]
-        prefix = [*in_cgroup(group), "timeout", "--signal=KILL", str(TRIAL_TIMEOUT), *NAMESPACES]
-        try:
-            with self._starting, (logs / "timeline.log").open("a") as log:
-                process = subprocess.Popen(
-                    [*prefix, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-                )
-                self._interrupted.wait(TIMED_START_INTERVAL if trial.is_timed else START_INTERVAL)
-            while process.poll() is None and not self._interrupted.wait(1):
-                pass
-            process.kill()
-            process.wait()
-        finally:
-            remove_cgroup(group)
+        mode = "timed" if trial.is_timed else "judged"
+        arguments = [str(trial.seed), trial.name, trial.layout.value, mode, *([trial.peer] if trial.peer else [])]
+        self._launcher.run("play.py", logs, arguments, TIMED_START_INTERVAL if trial.is_timed else START_INTERVAL)
         if not (logs / VERDICT_FILE).exists():
             return Verdict({Flag.ERROR: "the trial has crashed or timed out; see timeline.log"})
         verdict: Verdict = pickle.loads((logs / VERDICT_FILE).read_bytes())

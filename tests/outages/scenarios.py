@@ -19,7 +19,8 @@ from guard_steps import Interruption
 from judge import Flag, Outcome
 from lab import Lab
 from layouts import Layout, Node, Place
-from mariadb import Mariadb
+from lived_in import LivedIn
+from mariadb import DefaultMariadb, Mariadb
 from patroni_clusters import PatroniClusters
 from postgresql import Postgresql, PostgresqlPairs
 from postgresql_rpm import PostgresqlRpm, without_package_and_polkit
@@ -71,6 +72,8 @@ class Scenario:
     is_clean: bool = False
     # The default run plays one of the scenario's trials with every seed. It only samples the other scenarios.
     in_every_run: bool = False
+    # False if it takes so much CPU that the default run leaves it out.
+    is_sampled: bool = True
     known: tuple[KnownFailure, ...] = ()
     # Installs with the manual steps instead of bundles.
     by_hand: bool = False
@@ -134,6 +137,19 @@ def with_mariadb(scenario: Scenario) -> Scenario:
     return replace(scenario, name=f"{Mariadb.name}-{scenario.name}", system=Mariadb, health=(Health.WEB,))
 
 
+def lived_in(scenario: Scenario, *known: KnownFailure) -> Scenario:
+    return replace(
+        scenario,
+        name=f"lived-in-{scenario.name}",
+        system=LivedIn,
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        health=(Health.WEB,),
+        pool=True,
+        is_sampled=False,
+        known=known,
+    )
+
+
 def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
     interruption = Interruption(signal, is_cut)
     return Scenario(
@@ -169,6 +185,7 @@ def power_cut_during_upgrade(name: str, upgraded_hosts: int) -> Scenario:
     )
 
 
+SWITCHOVER = Scenario("switchover", faults.switchover, (Outcome.MOVE, None), is_clean=True)
 WRITER_FROZEN = Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT, bound=FREEZE_BOUND)
 WRITER_KILLED = Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES)
 # Without a guard, nothing restarts PostgreSQL. MariaDB's unit restarts its server.
@@ -200,6 +217,11 @@ ROUTINE_EVENTS = [
     guard_interrupted("STOP", is_cut=False),
 ]
 
+REFUSED_MOVE = KnownFailure("the sessions of the consumer, the job and `psql` block a move from a live writer", set())
+AFTER_A_FAILOVER = (
+    KnownFailure("with the manual's connection string, a pool waits for the lost host", {Flag.STUCK_DRIVER}),
+)
+
 SCENARIOS = [
     Scenario(
         "no-fault",
@@ -207,6 +229,7 @@ SCENARIOS = [
         (Outcome.STAY, None),
         commands=("pointsman doctor", "pointsman workflow ready"),
     ),
+    SWITCHOVER,
     WRITER_KILLED,
     WRITER_CRASHED,
     *ROUTINE_EVENTS,
@@ -258,7 +281,7 @@ SCENARIOS = [
     writer_returns("returns-at-start", "promote is performed", faults.writer_cut_off, Outcome.STAY_OR_MOVE),
     writer_returns("returns-at-bar", "may be the writer any more", faults.writer_cut_off, Outcome.MOVE),
     writer_returns("returns-at-promotion", "promoting", faults.writer_cut_off, Outcome.MOVE),
-    Scenario("writer-behind-firewall", faults.writer_behind_firewall, (Outcome.DOUBT, None), WRITER_IS_SILENT),
+    Scenario("writer-behind-firewall", faults.writer_behind_firewall, (Outcome.DOUBT, None), "old primary is alive"),
     Scenario("writer-overloaded", faults.writer_overloaded, STAY),
     Scenario("packet-loss", faults.packets_lost, STAY),
     Scenario("partition-outlasts-lease", briefly(20, faults.writer_cut_off), (Outcome.MOVE, None), bound=HOST_BOUND),
@@ -307,9 +330,27 @@ SCENARIOS = [
     Scenario(
         "writer-disk-full",
         disks.writer_full,
-        (Outcome.MOVE, Outcome.MOVE),
+        (Outcome.MOVE, None),
         WRITER_CANNOT_COMMIT,
         before_boot=disks.mount_small_disk,
+    ),
+    # The first fence must create the tables of its record. A later one finds room in their pages.
+    Scenario(
+        "writer-disk-full-before-first-move",
+        disks.writer_full,
+        (None, Outcome.ASK),
+        WRITER_CANNOT_COMMIT,
+        before_boot=disks.mount_small_disk,
+        has_history=False,
+        unguarded_bound=LONGEST_BOUND,
+    ),
+    Scenario(
+        "writer-disk-full-after-failback",
+        disks.writer_full,
+        (None, Outcome.MOVE),
+        WRITER_CANNOT_COMMIT,
+        before_boot=disks.mount_small_disk,
+        after=(history.failback,),
         unguarded_bound=LONGEST_BOUND,
     ),
     # With a guard, a partition of this length moves the writer, as in `partition-outlasts-lease`.
@@ -484,6 +525,13 @@ SCENARIOS = [
         FAIL_OVER,
         WRITER_REGION_IS_LOST,
         layouts=(Layout.ONE_SITE,),
+        known=(
+            KnownFailure(
+                "the application's check starts the workflow, and `check` prints no bound for that question",
+                {Flag.SLOW},
+                guards=False,
+            ),
+        ),
     ),
     # The standby beside the writer has commits that the other region lacks, and only an operator may give those up.
     host_power_cut(PostgresqlPairs, (Outcome.ASK, Outcome.ASK)),
@@ -503,6 +551,35 @@ SCENARIOS = [
     with_mariadb(replace(WRITER_FROZEN, right=(Outcome.MOVE, None))),
     with_mariadb(replace(WRITER_CRASHED, right=STAY)),
     *map(with_mariadb, ROUTINE_EVENTS),
+    Scenario(
+        "mariadb-default-directory",
+        faults.writer_powered_off,
+        (Outcome.MOVE, None),
+        WRITER_IS_SILENT,
+        health=(Health.WEB,),
+        system=DefaultMariadb,
+        known=(
+            KnownFailure("`install` fails, because the agent cannot write beside /var/lib/mysql", {Flag.NOT_INSTALLED}),
+        ),
+    ),
+    lived_in(Scenario("no-fault", faults.nothing, (Outcome.STAY, None))),
+    lived_in(SWITCHOVER, REFUSED_MOVE),
+    lived_in(
+        Scenario("host-power-cut", faults.writer_powered_off, (Outcome.MOVE, None), WRITER_IS_SILENT, bound=HOST_BOUND),
+        KnownFailure("the promotion waits for several calls of `restore_command`", {Flag.SLOW}),
+        *AFTER_A_FAILOVER,
+    ),
+    lived_in(
+        Scenario(
+            "region-power-cut",
+            powered_off(Place.EU_WEST),
+            (Outcome.MOVE, None),
+            WRITER_REGION_IS_LOST,
+            bound=REGION_BOUND,
+        ),
+        *AFTER_A_FAILOVER,
+    ),
+    lived_in(Scenario("application-fails", faults.web_server_failing, (Outcome.MOVE, None), "eu-west"), REFUSED_MOVE),
     # Redis has no guards.
     host_power_cut(RedisSentinel, (None, Outcome.ELECTION)),
     region_power_cut(RedisSentinel, (None, Outcome.ASK)),
@@ -513,6 +590,7 @@ SYSTEMS = list(dict.fromkeys(scenario.system.name for scenario in SCENARIOS))
 
 # The scenarios that do not depend on Pointsman's checks or sites, and are also played against a peer.
 COMPARED = {
+    "switchover",
     "writer-killed",
     "writer-power-cut",
     "writer-frozen",

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
 from lab import Lab
-from layouts import WRITER
+from layouts import WRITER, Node
 
 
 def server_process(lab: Lab) -> str:
@@ -33,9 +33,9 @@ def accepts_commits(lab: Lab) -> bool:
 
 
 @contextmanager
-def unable_to_start(lab: Lab) -> Iterator[None]:
+def unable_to_start(lab: Lab, server: Node = WRITER) -> Iterator[None]:
     """A mistyped setting does not affect the running server, but makes each start fail."""
-    host, service = lab.hosts[WRITER], lab.system.service
+    host, service = lab.hosts[server], lab.system.service
     host.write(service.extra_settings, f"{service.settings_header}no_such_setting = on\n")
     yield
-    host.path(service.extra_settings).unlink()
+    host.path(service.extra_settings).unlink(missing_ok=True)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from commands import StepError, expect
-from evidence import Role
+from evidence import Attachments, Role
 from hosts import Host
 from layouts import DATABASES, Node, Place
 from protocols import Session
@@ -45,6 +45,8 @@ class System(ABC):
     servers: ClassVar[tuple[Node, ...]] = tuple(DATABASES.values())
     # Further hosts, for the votes of a system that elects its writer.
     voters: ClassVar[tuple[Node, ...]] = ()
+    # Hosts that Pointsman does not know.
+    other_hosts: ClassVar[tuple[Node, ...]] = ()
     # True if the system itself replaces a lost writer with another server of the same region.
     elects: ClassVar[bool] = False
     # False if the servers keep no log of transactions, so that nobody can count the lost ones.
@@ -74,6 +76,10 @@ class System(ABC):
     def role(self, server: Node) -> Role:
         """Asks the server itself, and raises `StepError` if it does not answer."""
 
+    def attachments(self, writer: Node) -> Attachments | None:
+        """None if only the standbys and the application use the database."""
+        return None
+
     def host_name(self, server: Node) -> str:
         """The name or address by which Pointsman and the other servers know a server."""
         return server.domain_name
@@ -96,6 +102,12 @@ class System(ABC):
             with suppress(StepError):
                 roles[server.name] = self.role(server)
         return roles
+
+    def is_standby(self, server: Node) -> bool:
+        """False if it does not answer."""
+        with suppress(StepError):
+            return not self.role(server).is_writer
+        return False
 
     def has_writer_in(self, region: Place) -> bool:
         return any(self.role(server).is_writer for server in self.possible_writers(region))

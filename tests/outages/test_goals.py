@@ -19,5 +19,6 @@ class GoalTest(unittest.TestCase):
         self.assertFalse(is_met(goal, Series([24]), Series([])))
 
     def test_each_round_has_one_trial_of_each_goal_and_program(self) -> None:
-        names = [f"{it.scenario}.guarded" for it in GOALS] + [f"{it.scenario}.patroni" for it in GOALS if it.has_peer]
+        names = [f"{it.scenario}.guarded" for it in GOALS]
+        names += [f"{it.scenario}.{peer}" for it in GOALS if it.has_peer for peer in ["patroni", "patroni-tuned"]]
         self.assertCountEqual([trial.name for trial in timed_trials(GOALS, 1, rounds=2)], 2 * names)

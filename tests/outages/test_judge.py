@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from evidence import (
     Action,
+    Attachments,
     Commit,
     Evidence,
     Failback,
@@ -12,6 +13,7 @@ from evidence import (
     Pool,
     Prediction,
     ProxyClient,
+    RealClient,
     Request,
     Restart,
     Role,
@@ -126,6 +128,26 @@ class JudgeTest(unittest.TestCase):
         self.expect(with_pool(moved(), before, pooled(1, STANDBY, 156, END)), Outcome.MOVE, Flag.STUCK_POOL)
         self.expect(with_pool(moved(), before, pooled(1, STANDBY, 140, REPAIR)), Outcome.MOVE, Flag.STUCK_POOL)
         self.expect(with_pool(moved(), before), Outcome.MOVE, Flag.STUCK_POOL)
+
+    def test_each_real_client_must_follow_soon_after_the_ttl(self) -> None:
+        def following(client: RealClient, at: int) -> Evidence:
+            own = pooled(2, WRITER, 50, FAULT) + pooled(2, STANDBY, at, END)
+            base = with_pool(moved(), pooled(1, WRITER, 0, FAULT), pooled(1, STANDBY, 140, END))
+            ledger = base.ledger + [replace(it, connection=None, client=client) for it in own]
+            return replace(base, ledger=ledger, rows={it.order for it in ledger})
+
+        self.expect(following(RealClient.JDBC, at=154), Outcome.MOVE)
+        self.expect(following(RealClient.JDBC, at=156), Outcome.MOVE, Flag.STUCK_DRIVER)
+        self.expect(following(RealClient.HTTP, at=END), Outcome.MOVE, Flag.STUCK_HTTP_CLIENT)
+
+    def test_what_is_attached_must_have_all_orders_unless_a_page_warns(self) -> None:
+        whole = Attachments({1, 2}, {1, 2}, {1, 2, 3}, NEIGHBOUR, {1, 2})
+        gap = replace(whole, restored={1})
+        self.expect(replace(moved(), attachments=whole), Outcome.MOVE)
+        self.expect(replace(moved(), attachments=replace(whole, consumed={2})), Outcome.MOVE, Flag.MISSED_CHANGES)
+        self.expect(replace(moved(), attachments=replace(whole, replicated={1})), Outcome.MOVE, Flag.STALE_REPLICA)
+        self.expect(replace(moved(), attachments=gap), Outcome.MOVE, Flag.ARCHIVE_GAP)
+        self.expect(replace(moved(Page(150, "The WAL archive has a gap.")), attachments=gap), Outcome.MOVE)
 
     def test_a_pool_must_not_stay_at_a_replaced_writer(self) -> None:
         self.expect(with_pool(elected(), pooled(1, WRITER, 0, REPAIR)), Outcome.ELECTION, Flag.STUCK_POOL)

@@ -12,6 +12,7 @@ PAGE = Path(__file__).resolve().parents[2] / "docs/reference/outages.md"
 ROW = re.compile(r"<!-- (.+?) --> \| (.+?) \| (.+?) \|")
 RESULTS: dict[str, set[Outcome]] = {
     "fails over": {Outcome.MOVE},
+    "moves": {Outcome.MOVE},
     "stays or fails over": {Outcome.STAY_OR_MOVE},
     "asks": {Outcome.ASK},
     "asks or fails over": {Outcome.ASK_OR_MOVE},

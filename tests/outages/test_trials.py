@@ -3,6 +3,7 @@
 import unittest
 
 from layouts import Layout
+from lived_in import LivedIn
 from scenarios import SYSTEMS
 from trials import Trial, sample, select
 
@@ -13,14 +14,17 @@ def default_run(seed: int, layout: Layout | None = None) -> list[Trial]:
 
 class SampleTest(unittest.TestCase):
     def test_each_run_has_each_system(self) -> None:
+        sampled = set(SYSTEMS) - {LivedIn.name}
         for seed in range(20):
             for layout in [None, *Layout]:
-                self.assertEqual({it.scenario.system.name for it in default_run(seed, layout)}, set(SYSTEMS))
+                self.assertEqual({it.scenario.system.name for it in default_run(seed, layout)}, sampled)
 
     def test_four_consecutive_seeds_cover_all_trials(self) -> None:
         for first in range(20):
             played = {trial.name for seed in range(first, first + 4) for trial in default_run(seed)}
-            self.assertEqual(played, {trial.name for trial in select(first, ["*"], None)})
+            self.assertEqual(
+                played, {trial.name for trial in select(first, ["*"], None) if trial.scenario.system is not LivedIn}
+            )
 
     def test_a_trial_can_be_repeated_by_its_name_and_layout(self) -> None:
         for trial in default_run(7):

@@ -12,7 +12,7 @@ from postgresql import Postgresql
 from scenarios import COMPARED, SCENARIOS, KnownFailure, Scenario
 
 # How many trials fit into an hour, besides those of the scenarios that are in every run.
-SAMPLED_TRIALS = 33
+SAMPLED_TRIALS = 34
 
 
 @dataclass(frozen=True)
@@ -62,7 +62,7 @@ def select(seed: int, patterns: list[str], layout: Layout | None, peer: str | No
 
 def sample(trials: list[Trial], seed: int) -> list[Trial]:
     """The default run: a part of the basic trials, and one trial of each power cut of the other systems."""
-    basic = [it for it in trials if not it.scenario.in_every_run]
+    basic = [it for it in trials if it.scenario.is_sampled and not it.scenario.in_every_run]
     # Similar scenarios are listed together. This order mixes them, and is the same for every seed.
     random.Random(0).shuffle(basic)
     chosen = in_turn(basic, SAMPLED_TRIALS, seed)
