@@ -5,7 +5,7 @@ set -eu
 archive=$1
 mkdir -p "$(dirname "$archive")"
 {
-    for path in target/make.log target/nextest target/outages target/tmp/promotions; do
+    for path in target/make.log target/nextest target/outages target/chaos target/tmp/promotions; do
         [ ! -e $path ] || find $path -type f -print0
     done
     # tests/run.sh creates these.

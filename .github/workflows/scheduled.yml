@@ -53,6 +53,10 @@ jobs:
           # A trial needs 1 GB, and the smallest runners have 7 GB.
           - name: outages
             make: outages PARALLEL=4 SEED=${{ needs.seed.outputs.seed }}
+          - name: lived-in
+            make: outages SYSTEM=postgresql-lived-in PARALLEL=2 SEED=${{ needs.seed.outputs.seed }}
+          - name: chaos
+            make: chaos MINUTES=120 PARALLEL=4 SEED=${{ needs.seed.outputs.seed }}
           # These must not get SEED, which would reduce each simulation to one seed.
           - name: long-random
             make: test-long PART=random PROPTEST_RNG_SEED=${{ needs.seed.outputs.seed }}
