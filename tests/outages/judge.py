@@ -8,14 +8,12 @@ from enum import StrEnum
 
 from evidence import Commit, Evidence, Failback, Page, Pool, Prediction, RealClient, Role
 from layouts import STANDBY, WRITER
-from limits import HARMLESS_PAUSE, MAXIMUM_LAG
+from limits import FENCE_TIME, HARMLESS_PAUSE, MAXIMUM_LAG
 
 # Without a printed bound, the other rules are still checked with this one.
 ASSUMED_BOUND = 90
 # Well above the usual time between two orders.
 SHORTEST_COUNTED_PAUSE = 1.5
-# The time to fence an unguarded old writer after its return.
-FENCE_TIME = 30
 # The time from a dial until every client of a proxy works again.
 PROXY_DELAY = 5
 # The time, beyond the TTL, that a pooled connection may need to notice its end and to reconnect.

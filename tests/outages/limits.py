@@ -8,5 +8,7 @@ ESTIMATE_ERROR = 5
 GUARD_STOPS_AFTER = 13
 # A paused host commits for this long after it resumes.
 RESUMED_WRITER = 0.25
+# The time to fence an unguarded old writer after its return.
+FENCE_TIME = 30
 # A resolver needs some seconds to give up on a lost name server.
 HARMLESS_PAUSE = 5

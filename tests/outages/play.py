@@ -32,7 +32,6 @@ from hosts import CGROUPS, Host
 from installation import InstallError, install
 from judge import (
     ASSUMED_BOUND,
-    FENCE_TIME,
     POOL_DELAY,
     Flag,
     Outcome,
@@ -46,7 +45,7 @@ from judge import (
 )
 from lab import Lab
 from layouts import DATABASES, OFFICE, SERVICE_NAME, STANDBY, WEB_SERVERS, WRITER, Layout
-from limits import HARMLESS_PAUSE
+from limits import FENCE_TIME, HARMLESS_PAUSE
 from lived_in import APPLICATIONS, LivedIn
 from on_call import Operator
 from pager import Pager

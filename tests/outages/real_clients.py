@@ -18,7 +18,7 @@ from protocols import TIMEOUT, resolve
 DIRECTORY = "/opt/drivers"
 LIBRARIES = ":".join(f"/usr/share/java/{it}.jar" for it in ["HikariCP", "postgresql", "slf4j-api", "slf4j-nop"])
 COMMANDS = {
-    RealClient.JDBC: f"java -Xmx64m -XX:TieredStopAtLevel=1 -cp {LIBRARIES} {DIRECTORY}/Orders.java",
+    RealClient.JDBC: f"java -Xmx64m -XX:TieredStopAtLevel=1 -cp {LIBRARIES}:{DIRECTORY} Orders",
     RealClient.SQLALCHEMY: f"python3 -u {DIRECTORY}/orders.py",
 }
 # Each program numbers its own orders.
@@ -55,6 +55,8 @@ def record_commits(host: Host, client: RealClient, command: str, ledger: list[Co
 
 def start(host: Host, clients: Clients, web_servers: list[WebServer]) -> None:
     shutil.copytree(Path(__file__).with_name("drivers"), host.path(DIRECTORY))
+    host.shell(f"javac -Xlint:all -Werror -cp {LIBRARIES} {DIRECTORY}/Orders.java")
+
     servers = ",".join(node.domain_name for node in DATABASES.values())
     for number, (client, program) in enumerate(COMMANDS.items(), 1):
         command = f"{program} {servers} {number * ORDERS_PER_CLIENT}"

@@ -217,10 +217,7 @@ ROUTINE_EVENTS = [
     guard_interrupted("STOP", is_cut=False),
 ]
 
-REFUSED_MOVE = KnownFailure("the sessions of the consumer, the job and `psql` block a move from a live writer", set())
-AFTER_A_FAILOVER = (
-    KnownFailure("with the manual's connection string, a pool waits for the lost host", {Flag.STUCK_DRIVER}),
-)
+REFUSED_MOVE = "the sessions of the consumer, the job and `psql` block a move from a live writer"
 
 SCENARIOS = [
     Scenario(
@@ -563,11 +560,12 @@ SCENARIOS = [
         ),
     ),
     lived_in(Scenario("no-fault", faults.nothing, (Outcome.STAY, None))),
-    lived_in(SWITCHOVER, REFUSED_MOVE),
+    lived_in(SWITCHOVER, KnownFailure(REFUSED_MOVE, {Flag.WRONG_OUTCOME})),
     lived_in(
         Scenario("host-power-cut", faults.writer_powered_off, (Outcome.MOVE, None), WRITER_IS_SILENT, bound=HOST_BOUND),
         KnownFailure("the promotion waits for several calls of `restore_command`", {Flag.SLOW}),
-        *AFTER_A_FAILOVER,
+        KnownFailure("with the manual's connection string, a pool waits for the lost host", {Flag.STUCK_DRIVER}),
+        KnownFailure("the logical slot stays behind, and no page says so", {Flag.MISSED_CHANGES}),
     ),
     lived_in(
         Scenario(
@@ -577,9 +575,15 @@ SCENARIOS = [
             WRITER_REGION_IS_LOST,
             bound=REGION_BOUND,
         ),
-        *AFTER_A_FAILOVER,
+        KnownFailure(
+            "`restore_command` waits for the lost repository, and the promotion with it",
+            {Flag.NO_RECOVERY, Flag.WRONG_PREDICTION},
+        ),
     ),
-    lived_in(Scenario("application-fails", faults.web_server_failing, (Outcome.MOVE, None), "eu-west"), REFUSED_MOVE),
+    lived_in(
+        Scenario("application-fails", faults.web_server_failing, (Outcome.MOVE, None), "eu-west"),
+        KnownFailure(REFUSED_MOVE, {Flag.NO_RECOVERY}),
+    ),
     # Redis has no guards.
     host_power_cut(RedisSentinel, (None, Outcome.ELECTION)),
     region_power_cut(RedisSentinel, (None, Outcome.ASK)),
