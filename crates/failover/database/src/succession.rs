@@ -43,6 +43,9 @@ struct SeenWriter {
     /// The name by which MySQL and Redis replicas refer to it.
     name: String,
     timeline: u32,
+    /// When it was last seen writing, another server admitted applications too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    had_rival: bool,
 }
 
 /// A change of the writer from one server to another.
@@ -65,7 +68,7 @@ pub struct WriterMove {
 pub enum AcknowledgedWrites {
     /// This server was the only writer until then.
     OnServer(usize),
-    /// The servers have taken turns without following each other.
+    /// The servers have taken turns without following each other, or have both written earlier.
     Split,
     /// This site has seen none of them as the only writer, or has not watched that one throughout.
     Unknown,
@@ -85,7 +88,11 @@ impl Succession {
             let last_writer = self.writer.as_ref();
             last_writer.is_some_and(|writer| writer.address == topology.address(*server))
         };
-        self.was_out_of_sight |= !primaries.iter().any(is_last_writer);
+        let is_in_sight = primaries.iter().any(is_last_writer);
+        self.was_out_of_sight |= !is_in_sight;
+        if is_in_sight && let Some(writer) = &mut self.writer {
+            writer.had_rival = primaries.len() > 1;
+        }
 
         if let [writer] = primaries[..] {
             self.was_out_of_sight = false;
@@ -128,6 +135,7 @@ impl Succession {
             address: address.clone(),
             name: facts.name.clone(),
             timeline: facts.timeline,
+            had_rival: false,
         };
         let Some(previous) = self.writer.replace(seen) else {
             return;
@@ -271,11 +279,14 @@ impl Succession {
             return AcknowledgedWrites::Unknown;
         };
 
+        // If one of two writers only goes out of sight, the other seems to have replaced it.
         let is_relapse = self.last_move.is_some_and(|last| last.is_relapse);
-        let has_replaced_rival = writers
-            .iter()
-            .any(|&server| self.is_replaced(&topology.address(server)));
-        if is_relapse && has_replaced_rival {
+        let is_split = self.replaced.iter().any(|former| {
+            let server = topology.position(&former.address);
+            let writes = server.is_some_and(|server| writers.contains(&server));
+            writes && (is_relapse || former.had_rival)
+        });
+        if is_split {
             AcknowledgedWrites::Split
         } else {
             AcknowledgedWrites::OnServer(last_writer)

@@ -104,6 +104,10 @@ fn of_two_writers_the_one_that_was_alone_last_has_the_acknowledged_writes() {
         (&["w000", "-w00", "ww00"], OnServer(1)),
         (&["w000", "-w00", "1w11", "w000", "ww00"], OnServer(0)),
         (&["w000", "-w00", "w-00", "ww00"], Split),
+        // Server 0 may have kept its clients while it was out of sight.
+        (&["w000", "ww00", "-w00", "ww00"], Split),
+        (&["w000", "ww00", "w000", "-w00", "ww00"], OnServer(1)),
+        (&["w000", "ww00", "1w11", "ww00"], OnServer(1)),
         (&["ww00"], Unknown),
         // Server 1 may have been promoted, and have had the clients, between two rounds.
         (&["w000", "-000", "ww00"], Unknown),
