@@ -7,7 +7,7 @@ use pointsman_base::{Mono, RegionId};
 use pointsman_config::{Cluster, Group};
 
 use super::case::Case;
-use super::database::{WriterClues, WriterHistory};
+use super::database::{DatabaseHistory, WriterClues};
 use super::duplicate_endpoints::DuplicateEndpoints;
 use super::losses::LossProof;
 use super::past::Past;
@@ -44,7 +44,7 @@ pub(super) enum Family {
     Sentinel(sentinel::SentinelHistory),
     Replicas(Box<replicas::ReplicasHistory>),
     Patroni(patroni::PatroniHistory),
-    Writer(WriterHistory),
+    Writer(DatabaseHistory),
 }
 
 impl Memory {
@@ -202,11 +202,11 @@ impl Family {
         }
     }
 
-    pub(super) fn writer(&mut self) -> &mut WriterHistory {
+    pub(super) fn writer(&mut self) -> &mut DatabaseHistory {
         match self {
             Self::Writer(history) => history,
             other => {
-                *other = Self::Writer(WriterHistory::default());
+                *other = Self::Writer(DatabaseHistory::default());
                 other.writer()
             }
         }

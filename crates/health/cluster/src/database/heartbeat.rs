@@ -6,7 +6,7 @@
 use pointsman_base::{Mono, show_span};
 use pointsman_config::Cluster;
 
-use super::{Server, WriterHistory};
+use super::{DatabaseHistory, Server};
 use crate::case::Case;
 use crate::facts::accepts_writes;
 use crate::past::Past;
@@ -69,7 +69,7 @@ fn only_writer(views: &mut [NodeView]) -> Option<(usize, &mut DatabaseFacts)> {
 pub(super) fn judge(
     case: &Case<'_>,
     past: &mut Past,
-    history: &mut WriterHistory,
+    history: &mut DatabaseHistory,
     writer: Server<'_>,
 ) -> Option<(Standing, String)> {
     let was_stuck = history.stuck_writer.take() == Some(writer.position);

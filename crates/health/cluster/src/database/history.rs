@@ -62,7 +62,7 @@ impl WriterClues {
 
 /// What is remembered of a database between rounds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct WriterHistory {
+pub(crate) struct DatabaseHistory {
     /// The member that was last the writer.
     pub writer: Option<usize>,
     /// Since when that writer has been silent.
@@ -78,7 +78,7 @@ pub(crate) struct WriterHistory {
     has_restarted_wait: bool,
 }
 
-impl WriterHistory {
+impl DatabaseHistory {
     /// Starts the wait for an absent writer again if this process has missed the wait's end.
     ///
     /// Suppose that the writer restarts, this process is paused for 20 s, and the writer restarts

@@ -31,8 +31,8 @@ mod topology;
 use pointsman_config::CrashingWriter;
 
 pub use self::branches::Branches;
+pub(crate) use self::history::DatabaseHistory;
 pub use self::history::WriterClues;
-pub(crate) use self::history::WriterHistory;
 pub use self::log::{LogGap, LogMark, WriterLog};
 use self::no_writer::standing_without_writer;
 pub use self::rewinds::{RewindRecord, Rewinds};
@@ -50,7 +50,7 @@ type Server<'a> = Answer<'a, DatabaseFacts>;
 pub(super) fn judge(
     case: &Case<'_>,
     past: &mut Past,
-    history: &mut WriterHistory,
+    history: &mut DatabaseHistory,
     clues: &WriterClues,
 ) -> Judgement {
     history.discount_pause(case, past);
@@ -201,7 +201,7 @@ fn judge_waiting_commits(
 /// take over.
 fn judge_failed_heartbeat(
     case: &Case<'_>,
-    history: &mut WriterHistory,
+    history: &mut DatabaseHistory,
     verdict: Standing,
     reason: String,
     mut evidence: Evidence,
@@ -266,7 +266,7 @@ fn is_writer_down(case: &Case<'_>, writer: Option<usize>, answered: &[Server<'_>
 /// take over. The writer then counts as lost even while it is up.
 fn judge_crash_loop(
     case: &Case<'_>,
-    history: &WriterHistory,
+    history: &DatabaseHistory,
     clues: &WriterClues,
     answered: &[Server<'_>],
     current: &Judgement,

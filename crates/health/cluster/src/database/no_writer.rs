@@ -2,7 +2,7 @@
 
 use super::silence::Corroboration;
 use super::topology::has_local_standby;
-use super::{Server, WriterClues, WriterHistory};
+use super::{DatabaseHistory, Server, WriterClues};
 use crate::absent::{Absent, error_suffix, standing_without_answers};
 use crate::case::Case;
 use crate::past::Past;
@@ -13,7 +13,7 @@ use crate::{Facts, NodeView, Standing};
 pub(super) fn standing_without_writer(
     case: &Case<'_>,
     past: &mut Past,
-    history: &mut WriterHistory,
+    history: &mut DatabaseHistory,
     clues: &WriterClues,
     answered: &[Server<'_>],
 ) -> (Standing, String) {
@@ -88,7 +88,7 @@ fn standing_with_former_writer(
 /// lost only if it has been silent for `time_to_truth`, and something corroborates its loss.
 fn standing_with_unreachable_writer(
     case: &Case<'_>,
-    history: &mut WriterHistory,
+    history: &mut DatabaseHistory,
     clues: &WriterClues,
     writer: usize,
     answered: &[Server<'_>],
