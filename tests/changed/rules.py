@@ -142,7 +142,7 @@ DAEMON = [
     Rule("crates/daemon/order/*", "anycast orders"),
     Rule("crates/daemon/report/*", "history output pools_shown serving top"),
     Rule("crates/daemon/sites/*", "orders sites"),
-    Rule("crates/daemon/store/* crates/daemon/store-protocol/*", "released sites"),
+    Rule("crates/daemon/store/* crates/daemon/store-protocol/* crates/daemon/stored-state/*", "released sites"),
     Rule("crates/daemon/store-session/*", "histories sites"),
     Rule("crates/daemon/sys/*", "follow included install invalid_start upgrade zone_files"),
 ]

@@ -7,21 +7,17 @@
 mod feed;
 mod fencing;
 pub mod frame;
-pub mod guards;
 mod key;
 mod outbox;
 mod protocol;
-mod state_key;
-mod stored;
 pub mod updates;
 
 pub use feed::{Attempt, Campaign, Feed, Interruption, KeyChange};
 pub use fencing::{Ahead, Disarmed, Unverified};
 pub use key::{COPY, ENDED, Key, OPEN, STATE, is_copy_key, state_key_of_copy};
 pub use outbox::{Limit, Outbox, Values, Write, Written};
-pub use protocol::{Changes, Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};
-pub use state_key::{
-    ALERTS, CEILING, EVACUATIONS, INCIDENTS, LOSSES, PROMOTIONS, REWINDS, SETS, StateKey,
-    UNGUARDED, UNREADY, ZONES,
+pub use pointsman_stored_state::{
+    ALERTS, CEILING, EVACUATIONS, INCIDENTS, LOSSES, PROMOTIONS, REWINDS, SETS, StateChange,
+    StateKey, Stored, UNGUARDED, UNREADY, ZONES, guards,
 };
-pub use stored::{StateChange, Stored};
+pub use protocol::{Changes, Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};

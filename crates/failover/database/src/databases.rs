@@ -13,7 +13,7 @@ use std::time::Duration;
 use pointsman_base::{ClusterId, Now, ServiceId, Timestamp};
 use pointsman_cluster::{RewindRecord, Round, WriterLog};
 use pointsman_config::Config;
-use pointsman_store_protocol::{PROMOTIONS, REWINDS, StateChange, StateKey, Stored, UNGUARDED};
+use pointsman_stored_state::{PROMOTIONS, REWINDS, StateChange, StateKey, Stored, UNGUARDED};
 use pointsman_workflow::{DatabaseOp, Departures, Engine, Workflow};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_store_protocol::guards::{GuardRoster, VouchingGuard};
+use pointsman_stored_state::guards::{GuardRoster, VouchingGuard};
 use serde::{Deserialize, Serialize};
 
 /// How long the guards and the checks may disagree. Both take a moment to notice a change.
@@ -128,7 +128,7 @@ fn suggest(roster: &GuardRoster, commits: CommitsSeen) -> Option<(GuardVerdict, 
 
 #[cfg(test)]
 mod tests {
-    use pointsman_store_protocol::guards::{GuardReport, ServerCondition};
+    use pointsman_stored_state::guards::{GuardReport, ServerCondition};
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Now, Timestamp};
-use pointsman_store_protocol::guards::{GuardRoster, margin};
+use pointsman_stored_state::guards::{GuardRoster, margin};
 use pointsman_workflow::{DatabaseOp, NodeRole};
 
 use super::{Databases, entry};

@@ -98,7 +98,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use pointsman_base::{Timestamp, Token};
-    use pointsman_store_protocol::PROMOTIONS;
+    use pointsman_stored_state::PROMOTIONS;
     use pointsman_workflow::Fence;
     use serde_json::json;
 

@@ -1,0 +1,17 @@
+//! The keys of the stored state, the values under one prefix of them, and what the guards of
+//! databases store.
+//!
+//! `store-protocol` exports all of this too. Unlike that crate, this one does not depend on the
+//! workflow engine.
+//!
+//! Keys and serialised values are released formats (`tests/released`).
+
+pub mod guards;
+mod state_key;
+mod stored;
+
+pub use state_key::{
+    ALERTS, CEILING, EVACUATIONS, INCIDENTS, LOSSES, PROMOTIONS, REWINDS, SETS, StateKey,
+    UNGUARDED, UNREADY, ZONES,
+};
+pub use stored::{StateChange, Stored};
