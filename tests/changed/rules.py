@@ -122,6 +122,7 @@ FAILOVER = [
     Rule("crates/failover/failover/*", "cases simulate"),
     Rule("crates/failover/guard/*", "guard guard_rollback histories"),
     Rule("crates/failover/database/*", "cases histories oversight simulate"),
+    Rule("crates/failover/database-types/*", "cases database oversight released workflow"),
     Rule("crates/failover/promotion/*", "database database_risk database_way_back oversight promotions"),
     Rule("crates/failover/workflow/*", "cases crashes reference starts workflow"),
 ]

@@ -229,6 +229,13 @@ fn stores_and_agents_do_not_depend_on_decisions() {
 }
 
 #[test]
+fn the_model_of_a_database_does_not_depend_on_the_workflow_engine() {
+    let packages = dependencies("database");
+    let has = |name| packages.contains(&format!("pointsman-{name}"));
+    assert_eq!(["database-types", "workflow"].map(has), [true, false]);
+}
+
+#[test]
 fn the_release_has_no_code_for_tests() {
     let packages = dependencies_of("pointsman");
     let has = |name| packages.contains(&format!("pointsman-{name}"));

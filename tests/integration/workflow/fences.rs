@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use pointsman_workflow::{
-    Cause, Engine, OrderVerb, Outcome, OwedFence, PROMOTION, Promoted, Record, RetryAdvice, Shut,
-    Token,
+    Cause, Engine, OrderVerb, Outcome, Owed, OwedFence, PROMOTION, Promoted, Record, RetryAdvice,
+    Shut, Token,
 };
 
 use crate::workflow::flows::{RIVAL, by, plan};
@@ -31,7 +31,8 @@ fn promote_past_three_servers(run: &mut Run) {
     unreachable[2].target.address.port += 100;
     op.nodes
         .extend([unreachable[0].clone(), unreachable[2].clone()]);
-    let [first, rest @ ..] = unreachable.map(|node| op.fence_of(&node, OwedFence::default()));
+    let [first, rest @ ..] =
+        unreachable.map(|node| Owed::fence_of(&op, &node, OwedFence::default()));
     let outputs = BTreeMap::from([(PROMOTION.to_owned(), TOKEN.to_string())]);
     let owed = Some(Box::new(first));
     let also_owed = rest.into();
@@ -221,7 +222,11 @@ fn a_promotion_that_is_not_verified_opens_its_obligation_once() {
         );
         run.answer(
             call,
-            Outcome::applied_owing(String::new(), BTreeMap::new(), op.obligations(&promoted)),
+            Outcome::applied_owing(
+                String::new(),
+                BTreeMap::new(),
+                Owed::left_by(&op, &promoted),
+            ),
         );
         settle(&mut run);
         assert_eq!(run.engine.obligations(run.now).count(), 1);

@@ -7,6 +7,7 @@
 
 mod diagnostic;
 mod encoding;
+mod execution_id;
 mod failure;
 mod file_stamp;
 mod hash;
@@ -25,6 +26,7 @@ mod token;
 
 pub use diagnostic::{Diagnostic, Diagnostics, Located, Severity};
 pub use encoding::{base64, from_base64, hex, percent_encoded};
+pub use execution_id::ExecutionId;
 pub use failure::{Failure, FailureClass};
 pub use file_stamp::FileStamp;
 pub use hash::{mix, stable_hash};

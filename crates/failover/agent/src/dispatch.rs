@@ -8,8 +8,8 @@ use pointsman_attempt::ClusterGuards;
 use pointsman_config::Reached;
 use pointsman_io::Deadline;
 use pointsman_workflow::{
-    Act, Call, DatabaseNode, DatabaseOp, DatabaseRole, Op, Outcome, OwedFence, ReadinessFinding,
-    RemoteOp,
+    Act, Call, DatabaseNode, DatabaseOp, DatabaseRole, Op, Outcome, Owed, OwedFence,
+    ReadinessFinding, RemoteOp,
 };
 
 use super::{Agents, bus, database, remote};
@@ -150,7 +150,7 @@ fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
     {
         let named = owed.fence().cloned().unwrap_or_default();
         if let Some((_, lowered)) = named.restores {
-            fences.extend(op.restoration(lowered));
+            fences.extend(Owed::restoration(op, lowered));
             continue;
         }
 
@@ -167,7 +167,7 @@ fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
             op.nodes
                 .iter()
                 .filter(is_named)
-                .map(|node| op.fence_of(node, fence.clone())),
+                .map(|node| Owed::fence_of(op, node, fence.clone())),
         );
     }
 

@@ -8,7 +8,7 @@ use pointsman_promotion::{
     AttemptPlan, Counted, How, Log, Notes, ReportedState, ServerId, Snapshot, WriteRole, lsn,
 };
 use pointsman_workflow::{
-    Act, DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, PROMOTION, Promoted,
+    Act, DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, Owed, PROMOTION, Promoted,
     PromotionRequest, RetryAdvice, STOPPED_BY_GUARD, Shut, TookOver,
 };
 
@@ -359,12 +359,15 @@ impl<'a, P: Platform> Report<'a, P> {
             .iter()
             .map(|id| op.nodes[*id].target.address.clone())
             .collect();
-        let owed = op.obligations(&Promoted {
-            token: writer.promotion(),
-            unfenced,
-            took_over,
-            lowered,
-        });
+        let owed = Owed::left_by(
+            op,
+            &Promoted {
+                token: writer.promotion(),
+                unfenced,
+                took_over,
+                lowered,
+            },
+        );
         Ok(self.applied(&text, owed))
     }
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 use pointsman_base::{ClusterId, Now, ServiceId, Timestamp};
 use pointsman_cluster::{RewindRecord, Round, WriterLog};
 use pointsman_config::Config;
+use pointsman_database_types::{DatabaseOp, Departures, PromotionJournal};
 use pointsman_stored_state::{PROMOTIONS, REWINDS, StateChange, StateKey, Stored, UNGUARDED};
-use pointsman_workflow::{DatabaseOp, Departures, Engine, Workflow};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -34,6 +34,15 @@ use crate::writer::{Explanation, Sighting, WriterLocation};
 
 /// If a round is this much overdue, a whole failover by hand may have gone unobserved.
 const GAP_MAX: Duration = Duration::from_secs(10);
+
+/// What one workflow moves.
+#[derive(Debug)]
+pub struct MovedTogether {
+    /// The services that it dials.
+    pub services: BTreeSet<ServiceId>,
+    /// The clusters in which it changes roles.
+    pub clusters: BTreeSet<ClusterId>,
+}
 
 /// What a site knows about all databases that span regions, by the names of their clusters.
 #[derive(Debug)]
@@ -125,16 +134,21 @@ impl Databases {
     }
 
     /// Applies a configuration. A database whose servers are unchanged keeps its newest round.
-    pub fn configure(&mut self, config: &Config, workflows: &[Workflow]) {
+    pub fn configure(
+        &mut self,
+        config: &Config,
+        workflows: impl IntoIterator<Item = MovedTogether>,
+    ) {
         self.by_service.clear();
+        let mut moved = BTreeSet::<ClusterId>::new();
         for workflow in workflows {
-            for service in workflow.services() {
+            for service in workflow.services {
                 let clusters = self.by_service.entry(service).or_default();
-                clusters.extend(workflow.clusters());
+                clusters.extend(&workflow.clusters);
             }
+            moved.extend(workflow.clusters);
         }
 
-        let moved: BTreeSet<ClusterId> = workflows.iter().flat_map(Workflow::clusters).collect();
         let mut configured = BTreeMap::new();
         for cluster in config.clusters.ids() {
             if let Some(op) = DatabaseOp::for_inspection(config, cluster) {
@@ -355,7 +369,7 @@ impl Databases {
     }
 
     /// Applies the promotions since the last conclusion, and marks the moves that were routine.
-    pub fn conclude(&mut self, engine: &Engine, now: Now) {
+    pub fn conclude(&mut self, journal: &dyn PromotionJournal, now: Now) {
         for (cluster, region) in std::mem::take(&mut self.promoted) {
             let writer = &mut entry(&mut self.by_name, &cluster).writer;
             let sighting = writer.note_promotion(&region, now);
@@ -363,12 +377,12 @@ impl Databases {
         }
 
         for cluster in std::mem::take(&mut self.unexplained) {
-            self.explain_move(engine, cluster, now.wall);
+            self.explain_move(journal, cluster, now.wall);
         }
     }
 
-    fn explain_move(&mut self, engine: &Engine, cluster: String, now: Timestamp) {
-        let promotion = self.last_promotion(engine, &cluster).cloned();
+    fn explain_move(&mut self, journal: &dyn PromotionJournal, cluster: String, now: Timestamp) {
+        let promotion = self.last_promotion(journal, &cluster).cloned();
         let writer = &mut entry(&mut self.by_name, &cluster).writer;
 
         match writer.explain_move(promotion.as_ref(), now) {

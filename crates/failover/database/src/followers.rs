@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use pointsman_cluster::WriterClues;
-use pointsman_workflow::NodeRole;
+use pointsman_database_types::NodeRole;
 use serde::{Deserialize, Serialize};
 
 use crate::topology::Topology;

@@ -14,6 +14,8 @@
 //! - Stored values name servers by their configured addresses, because a reload can change their
 //!   positions. Their keys and formats are released (`tests/released`).
 //! - Nothing here decides to change a server.
+//! - The crate does not depend on the workflow engine. It reads the journal through
+//!   [`PromotionJournal`](pointsman_database_types::PromotionJournal).
 
 mod databases;
 mod followers;
@@ -30,7 +32,7 @@ mod topology;
 mod unseen;
 mod writer;
 
-pub use databases::{Databases, Hearsay};
+pub use databases::{Databases, Hearsay, MovedTogether};
 pub use guarded::GuardGap;
 pub use log::database_servers;
 pub use missed::{MissedPromotion, MissedPromotions};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::Token;
-use pointsman_workflow::{Fence, NodeFenceRecord};
+use pointsman_database_types::{Fence, NodeFenceRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

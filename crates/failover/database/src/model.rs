@@ -7,7 +7,7 @@ use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_cluster::{
     Branches, Durability, NodeView, Rewinds, Round, SemiSync, WriterClues, WriterLog,
 };
-use pointsman_workflow::{DatabaseOp, Departures, NodeRole, SeenDatabase};
+use pointsman_database_types::{DatabaseOp, Departures, NodeRole, SeenDatabase};
 
 use crate::followers::Followers;
 use crate::guarded::GuardComparison;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{Mono, Now};
 use pointsman_cluster::{LinearizableResult, NodeView, Round};
 use pointsman_config::Config;
-use pointsman_workflow::{NodeRole, SeenDatabase, SeenNode};
+use pointsman_database_types::{NodeRole, SeenDatabase, SeenNode};
 
 use crate::role::{facts, highest_by_region, role};
 

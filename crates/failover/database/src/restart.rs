@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_cluster::GtidSet;
-use pointsman_workflow::NodeRole;
+use pointsman_database_types::NodeRole;
 
 use crate::topology::Topology;
 
@@ -157,7 +157,7 @@ impl LastWriter {
 #[cfg(test)]
 mod tests {
     use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
-    use pointsman_workflow::DatabaseOp;
+    use pointsman_database_types::DatabaseOp;
     use serde_json::json;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::RegionId;
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
 use pointsman_config::Group;
-use pointsman_workflow::NodeRole;
+use pointsman_database_types::NodeRole;
 
 /// The role of a server for applications. A server that cannot be asked may have any role, whatever
 /// the reason.

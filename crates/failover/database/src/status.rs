@@ -3,7 +3,7 @@
 use pointsman_base::Timestamp;
 use pointsman_cluster::{DatabaseFacts, NodeView};
 use pointsman_config::LagUnit;
-use pointsman_workflow::NodeRole;
+use pointsman_database_types::NodeRole;
 use serde::{Deserialize, Serialize};
 
 use crate::{DatabaseModel, Topology};

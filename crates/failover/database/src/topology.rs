@@ -1,7 +1,7 @@
 //! Determines from one round of probes which server is the writer, and which standbys follow it.
 
 use pointsman_cluster::{Branches, DatabaseFacts, NodeView};
-use pointsman_workflow::{DatabaseOp, NodeRole};
+use pointsman_database_types::{DatabaseOp, NodeRole};
 
 use crate::role::{facts, role};
 

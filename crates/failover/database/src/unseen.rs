@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_cluster::LogMark;
-use pointsman_workflow::NodeRole;
+use pointsman_database_types::NodeRole;
 use serde::{Deserialize, Serialize};
 
 use crate::Topology;

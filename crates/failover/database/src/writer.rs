@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
-use pointsman_workflow::{Departures, Occasion, Promotion};
+use pointsman_database_types::{Departures, Occasion, Promotion};
 use serde::{Deserialize, Serialize};
 
 /// How long a move waits for its promotion to become known. The default cooldown is over by then.

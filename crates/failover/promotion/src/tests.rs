@@ -15,7 +15,7 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_cluster::{GtidSet, LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_workflow::{
-    ApplicationOp, Approval, DatabaseNode, DatabaseOp, DatabaseProduct, Hazard, OwedFence,
+    ApplicationOp, Approval, DatabaseNode, DatabaseOp, DatabaseProduct, Hazard, Owed, OwedFence,
     WriterHealth,
 };
 
@@ -510,7 +510,7 @@ fn every_unreachable_server_is_asked_about_and_owed_a_fence() {
     ));
     assert_eq!(approved.unfenced, [0, 2, 3]);
 
-    let regions = [0, 2].map(|id| op.fence_of(&op.nodes[id], OwedFence::default()).region);
+    let regions = [0, 2].map(|id| Owed::fence_of(&op, &op.nodes[id], OwedFence::default()).region);
     assert_eq!(
         regions,
         ["a", "b (db2:1)"],
@@ -755,7 +755,7 @@ fn an_undone_fence_is_restored_only_while_the_successor_accepts_writes() {
         promotion: Some(token(5)),
         ..OwedFence::default()
     };
-    let owed = promotion.fence_of(&promotion.nodes[0], undone).op;
+    let owed = Owed::fence_of(&promotion, &promotion.nodes[0], undone).op;
     let successor = |role| {
         Some(recorded(
             wal(role, 2, 60),

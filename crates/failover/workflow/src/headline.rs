@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use super::call::Shut;
 use super::moves::{Move, Moved};
-use super::seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, moment};
+use super::seen::{Seen, SeenRegion, moment};
 use super::{ExecutionView, OrderVerb, State};
+use super::{NodeRole, SeenDatabase, SeenNode};
 use crate::command_lines::{quoted, run};
 
 /// The time after a move within which probes see its writer.

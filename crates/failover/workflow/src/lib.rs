@@ -20,11 +20,9 @@ mod command_lines;
 mod condition;
 mod confirmation;
 mod contradiction;
-mod departures;
 mod direction;
 mod engine;
 mod execution;
-mod fence_record;
 mod file;
 mod give_way;
 mod hazard;
@@ -43,6 +41,7 @@ mod plan;
 mod planner;
 mod progress;
 mod promoted;
+mod promotion_journal;
 mod promotion_request;
 mod question;
 mod ready;
@@ -68,19 +67,13 @@ pub use agents::capacity::{
     CapacityHook, CapacityNeed, CapacityOp, CapacitySize, Provider, Workloads,
 };
 pub use agents::database::bootstrap::BootstrapOp;
-pub use agents::database::op::{
-    ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Lowered, OwedFence,
-    PlannedRejoin, Reopening, TookOver, WriterHealth,
-};
-pub use agents::database::product::{DatabaseProduct, MysqlOp};
 pub use agents::database::rejoin::{LostCommits, RejoinOp};
-pub use agents::database::request::{PromotionRequest, RequestState};
 pub use agents::definition::Recovery;
 pub use agents::dial::{DialOp, Dialled, Shares, UndoneDial};
 pub use agents::exec::ExecOp;
 pub use agents::http::{HttpObserve, HttpOp};
 pub use agents::notify::{Collector, Mailboxes, NotifyOp, PagerdutyService, Receiver};
-pub use agents::remote::{PlannedAgent, RemoteOp};
+pub use agents::remote::RemoteOp;
 pub use agents::text::Text;
 pub use agents::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
 pub use agents::wait::{Until, WaitOp};
@@ -92,14 +85,12 @@ pub use cause::{By, Cause, OrderVerb};
 pub use command_lines::{quoted, with_options};
 pub use condition::{Condition, End, Only};
 pub use contradiction::Contradiction;
-pub use departures::Departures;
 pub use direction::{Direction, RequestedDirection, Side};
 pub use engine::{
     Approach, Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder,
     JournalContradiction, LateOutcome, OpenExecution, OutcomeReceipt, QuarantiningFence, Receipt,
     Refusal, SETTLED_MAX, WaitId,
 };
-pub use fence_record::{Fence, NodeFenceRecord};
 pub use file::{parse, schema};
 pub use hazard::text::with_phrases;
 pub use hazard::{Approval, Hazard};
@@ -109,13 +100,19 @@ pub use loss::CountedLoss;
 pub use model::{
     Form, OnFailure, RetryJitter, RetryPolicy, Stage, StagePolicy, TargetChoice, Workflow,
 };
-pub use moves::{Move, Moved, Occasion, Promotion};
+pub use moves::{Move, Moved};
 pub use outputs::{
     ARCHIVE_GAP, AWAITED_UPSTREAM, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION,
     REBUILT, SAVED_TRANSACTIONS, STOPPED_BY_GUARD,
 };
 pub use plan::{Drill, Incident, LossObjective, Plan, PlannedStage, Ties, Undo};
 pub use planner::databases;
+pub use pointsman_database_types::{
+    ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseProduct, DatabaseRole,
+    Departures, Fence, Lowered, MysqlOp, NodeFenceRecord, NodeRole, Occasion, OwedFence,
+    PlannedAgent, PlannedRejoin, Promotion, PromotionRequest, Reopening, RequestState,
+    SeenDatabase, SeenNode, TookOver, WriterHealth,
+};
 pub use ready::{KeptCopy, Readiness, ReadinessFinding, Statement, script};
 pub use record::{
     Answer, ExecutionOrder, Expired, Intent, Owes, Record, Replayed, Stamp, Started, Then,
@@ -125,7 +122,7 @@ pub use rehearsal::{
 };
 pub use rejoins::triggered_rejoins;
 pub use returned_writer::Return;
-pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
+pub use seen::{Seen, SeenRegion, SeenService};
 pub use subject::{Subject, Thread};
 pub use ties::DatabaseUsers;
 pub use trace::{spans, traceparent};

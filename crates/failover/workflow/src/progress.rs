@@ -2,9 +2,10 @@
 
 use pointsman_base::Timestamp;
 
+use super::Promotion;
 use super::call::Shut;
 use super::execution::Execution;
-use super::moves::{Move, Promotion};
+use super::moves::Move;
 use super::outputs::{GAP, STOPPED_BY_GUARD};
 use super::stage::Stage;
 use super::{DatabaseOp, DatabaseRole, DialOp, ExecutionView, Moved, Op, PROMOTION, Token};

@@ -3,14 +3,13 @@
 
 use pointsman_config::HostPort;
 
-use super::{DatabaseOp, DatabaseRole, Op, Owed, OwedFence};
-use crate::agents::database::op::Lowered;
+use super::{DatabaseOp, DatabaseRole, Lowered, Op, Owed, OwedFence};
 use crate::call::Promoted;
 
-impl DatabaseOp {
-    /// The obligations that this promotion leaves. They are built from this operation, so an agent
+impl Owed {
+    /// The obligations that a promotion leaves. They are built from its operation, so an agent
     /// can only name servers.
-    pub fn obligations(&self, promoted: &Promoted) -> Vec<Owed> {
+    pub fn left_by(promotion: &DatabaseOp, promoted: &Promoted) -> Vec<Self> {
         let fence = OwedFence {
             promotion: promoted.token,
             took_over: promoted.took_over.clone(),
@@ -18,52 +17,50 @@ impl DatabaseOp {
         };
 
         let mut obligations = Vec::new();
-        for node in &self.nodes {
+        for node in &promotion.nodes {
             if promoted.unfenced.contains(&node.target.address) {
-                obligations.push(self.fence_of(node, fence.clone()));
+                obligations.push(Self::fence_of(promotion, node, fence.clone()));
             }
         }
         if let Some(lowered) = &promoted.lowered {
-            obligations.extend(self.restoration(lowered.clone()));
+            obligations.extend(Self::restoration(promotion, lowered.clone()));
         }
 
         obligations
     }
 
-    /// The obligation to restore the durability that this promotion has lowered.
+    /// The obligation to restore the durability that a promotion has lowered.
     ///
     /// Earlier releases read it as the fence of a region that has no server, so they keep it open
     /// and change nothing.
-    pub fn restoration(&self, lowered: Lowered) -> Option<Owed> {
-        let node = self.candidate()?;
-        let name = self.name_of(node);
+    pub fn restoration(promotion: &DatabaseOp, lowered: Lowered) -> Option<Self> {
+        let node = promotion.candidate()?;
+        let name = promotion.name_of(node);
 
-        let region = format!("{} (durability)", self.region);
+        let region = format!("{} (durability)", promotion.region);
         let owed = OwedFence {
-            within: Some(self.region.clone()),
+            within: Some(promotion.region.clone()),
             restores: Some((node.target.address.clone(), lowered)),
             ..OwedFence::default()
         };
-        let op = Self {
+        let op = DatabaseOp {
             role: DatabaseRole::Reader,
             region: region.clone(),
             owed: Some(owed.into()),
-            ..self.planned()
+            ..promotion.planned()
         };
 
         let description = format!(
             "restore synchronous replication of `{}` on {name} once a standby has caught up",
-            self.cluster
+            promotion.cluster
         );
-        Some(Owed {
+        Some(Self {
             region,
             what: description,
             op: Op::Database(op),
         })
     }
-}
 
-impl Owed {
     /// The server and its setting, if the obligation restores synchronous replication.
     pub fn restores(&self) -> Option<&(HostPort, Lowered)> {
         self.fence()?.restores.as_ref()

@@ -22,8 +22,7 @@ use std::time::Duration;
 
 use pointsman_base::{Timestamp, show_span};
 
-use crate::agents::database::request::{PromotionRequest, RequestState};
-use crate::{Act, Outcome, RetryAdvice, Then};
+use crate::{Act, Outcome, PromotionRequest, RequestState, RetryAdvice, Then};
 
 /// The pause before the next check, if the last call returned without waiting for the promotion.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(5);

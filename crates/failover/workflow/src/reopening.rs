@@ -6,44 +6,37 @@
 
 use crate::{DatabaseNode, DatabaseOp, DatabaseRole, Op, Owed, OwedFence, Reopening};
 
-impl DatabaseOp {
+impl Owed {
     /// The obligation to reopen `node`.
     ///
     /// Earlier releases read it as the fence of a region that has no server, so they change
     /// nothing.
-    pub fn reopening_obligation(&self, node: &DatabaseNode, reopening: Reopening) -> Owed {
+    pub fn reopening(database: &DatabaseOp, node: &DatabaseNode, reopening: Reopening) -> Self {
         let region = format!("{} (restart)", node.region);
         let owed = OwedFence {
             within: Some(node.region.clone()),
             reopens: Some(reopening),
             ..OwedFence::default()
         };
-        let op = Self {
+        let op = DatabaseOp {
             role: DatabaseRole::Reader,
             region: region.clone(),
             owed: Some(owed.into()),
-            ..self.planned()
+            ..database.planned()
         };
 
         let what = format!(
             "let the restarted writer of `{}` in {} accept writes again",
-            self.cluster,
-            self.name_of(node)
+            database.cluster,
+            database.name_of(node)
         );
-        Owed {
+        Self {
             region,
             what,
             op: Op::Database(op),
         }
     }
 
-    /// What the operation reopens, if it is such an obligation.
-    pub fn reopening(&self) -> Option<&Reopening> {
-        self.owed.as_ref()?.reopens.as_ref()
-    }
-}
-
-impl Owed {
     /// The cluster whose restarted writer the obligation reopens.
     pub(crate) fn reopened_cluster(&self) -> Option<&str> {
         let op = self.op.database()?;

@@ -8,7 +8,7 @@ use pointsman_config::health_key;
 
 use super::execution::Execution;
 use super::{Cause, Mark, Op, Plan, WaitOp};
-use crate::moves::Occasion;
+use crate::Occasion;
 
 /// The services that use each database, where the configuration says that no others do.
 pub type DatabaseUsers = BTreeMap<String, BTreeSet<String>>;

@@ -23,7 +23,7 @@ use pointsman_promotion::{
     AttemptPlan, AttemptVerdict, Counted, Defect, FenceRecord, Log, ReportedState, Stream,
     WriteRole,
 };
-use pointsman_workflow::{Call, DatabaseNode, DatabaseOp, Outcome, OwedFence, TookOver};
+use pointsman_workflow::{Call, DatabaseNode, DatabaseOp, Outcome, Owed, OwedFence, TookOver};
 
 use crate::clock::VirtualClock;
 
@@ -68,7 +68,7 @@ fn performed(plan: &AttemptPlan, op: &DatabaseOp, now: Timestamp) -> Outcome {
     let owed = plan
         .unfenced
         .iter()
-        .map(|id| op.fence_of(&op.nodes[*id], OwedFence::default()));
+        .map(|id| Owed::fence_of(op, &op.nodes[*id], OwedFence::default()));
     let outputs = plan
         .loss
         .map_or_else(BTreeMap::new, |loss| loss.outputs(op.unit(), now));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_workflow::{Call, DatabaseRole, Outcome, OwedFence, PROMOTION, Token};
+use pointsman_workflow::{Call, DatabaseRole, Outcome, Owed, OwedFence, PROMOTION, Token};
 
 use super::scenario::Act;
 
@@ -54,7 +54,8 @@ impl Reported {
             .iter()
             .filter(|node| hosts.contains(&node.target.address.host));
         let mut fences = nodes.map(|node| {
-            op.fence_of(
+            Owed::fence_of(
+                op,
                 node,
                 OwedFence {
                     promotion,

@@ -14,6 +14,7 @@ use pointsman_base::{
     stable_hash,
 };
 use pointsman_config::{Config, Service};
+use pointsman_database::MovedTogether;
 use pointsman_geo::{ClassesError, GeoWorld};
 use pointsman_kube_services::{AcceptedObjects, ObjectKey};
 use pointsman_policy::Audience;
@@ -362,6 +363,14 @@ impl Setup {
     /// See [`in_place_of_refused`].
     pub fn in_place_of(&self, refused: &Name) -> &'static str {
         in_place_of_refused(self.image.is_vacant(refused.as_wire()))
+    }
+
+    /// What each workflow moves.
+    pub fn moved_together(&self) -> impl Iterator<Item = MovedTogether> {
+        self.workflows.iter().map(|workflow| MovedTogether {
+            services: workflow.services(),
+            clusters: workflow.clusters(),
+        })
     }
 }
 

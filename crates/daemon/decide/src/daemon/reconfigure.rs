@@ -74,7 +74,8 @@ impl Daemon {
 
         self.triggers.reconfigure(&self.setup, &setup);
         self.surveys.hasten();
-        self.databases.configure(&setup.config, &setup.workflows);
+        self.databases
+            .configure(&setup.config, setup.moved_together());
         self.store_database_changes();
         self.readings.reconfigure(&new);
         self.duties = new

@@ -103,7 +103,7 @@ impl Daemon {
 
         let mut databases = Databases::restored(config, &setup.former_servers, &state);
         databases.reread(&shared_state);
-        databases.configure(config, &setup.workflows);
+        databases.configure(config, setup.moved_together());
 
         let mut daemon = Self {
             stored_health: StoredHealth::of(config, &health_tracker),

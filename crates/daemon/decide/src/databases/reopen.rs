@@ -55,7 +55,7 @@ impl Oversight {
             position: restart.position.to_string(),
             expires: now.wall + EXPIRES_AFTER,
         };
-        Some(op.reopening_obligation(node, reopening))
+        Some(Owed::reopening(op, node, reopening))
     }
 }
 

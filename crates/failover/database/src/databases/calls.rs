@@ -1,7 +1,7 @@
 //! Adds to an operation what its agent cannot read from the servers.
 
 use pointsman_config::Config;
-use pointsman_workflow::{DatabaseOp, DatabaseRole, Engine};
+use pointsman_database_types::{DatabaseOp, DatabaseRole, PromotionJournal};
 
 use super::Databases;
 use crate::DatabaseModel;
@@ -56,9 +56,9 @@ impl Databases {
     }
 
     /// Adds the token of the database's last promotion to an operation.
-    pub fn add_last_promotion(&self, engine: &Engine, op: &mut DatabaseOp) {
+    pub fn add_last_promotion(&self, journal: &dyn PromotionJournal, op: &mut DatabaseOp) {
         op.promoted = self
-            .last_promotion(engine, &op.cluster)
+            .last_promotion(journal, &op.cluster)
             .and_then(|promotion| promotion.token);
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_database_types::{DatabaseOp, NodeRole};
 use pointsman_stored_state::guards::{GuardRoster, margin};
-use pointsman_workflow::{DatabaseOp, NodeRole};
 
 use super::{Databases, entry};
 use crate::guarded::{CommitsSeen, GuardGap, GuardVerdict};

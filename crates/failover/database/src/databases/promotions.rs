@@ -4,7 +4,7 @@
 //! release. The stored copy outlasts the journal's oldest executions, and says whether the
 //! promotion still describes the cluster.
 
-use pointsman_workflow::{Engine, NodeFenceRecord, Promotion};
+use pointsman_database_types::{NodeFenceRecord, Promotion, PromotionJournal};
 use serde::{Deserialize, Serialize};
 
 use super::Databases;
@@ -22,10 +22,10 @@ impl Databases {
     /// The last promotion of a cluster; `None` if there was none, or it is superseded.
     pub fn last_promotion<'a>(
         &'a self,
-        engine: &'a Engine,
+        journal: &'a dyn PromotionJournal,
         cluster: &str,
     ) -> Option<&'a Promotion> {
-        if let Some(promotion) = self.unstored_promotion(engine, cluster) {
+        if let Some(promotion) = self.unstored_promotion(journal, cluster) {
             return Some(promotion);
         }
 
@@ -38,8 +38,12 @@ impl Databases {
         Some(&self.promotions.get(cluster)?.promotion)
     }
 
-    fn unstored_promotion<'a>(&self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
-        let last = engine.last_promotion(cluster)?;
+    fn unstored_promotion<'a>(
+        &self,
+        journal: &'a dyn PromotionJournal,
+        cluster: &str,
+    ) -> Option<&'a Promotion> {
+        let last = journal.last_promotion(cluster)?;
 
         // A later attempt of the same stage may record its promotion again.
         let is_new = self.stored_promotion(cluster).is_none_or(|stored| {
@@ -50,8 +54,8 @@ impl Databases {
     }
 
     /// Stores the journal's last promotion of a cluster, if it is new.
-    pub fn keep_promotion(&mut self, engine: &Engine, cluster: &str) {
-        if let Some(promotion) = self.unstored_promotion(engine, cluster).cloned() {
+    pub fn keep_promotion(&mut self, journal: &dyn PromotionJournal, cluster: &str) {
+        if let Some(promotion) = self.unstored_promotion(journal, cluster).cloned() {
             let record = PromotionRecord {
                 promotion,
                 superseded: false,
@@ -61,8 +65,8 @@ impl Databases {
     }
 
     /// Stops using the last promotion of a cluster.
-    pub fn supersede_promotion(&mut self, engine: &Engine, cluster: &str) {
-        if let Some(promotion) = self.last_promotion(engine, cluster).cloned() {
+    pub fn supersede_promotion(&mut self, journal: &dyn PromotionJournal, cluster: &str) {
+        if let Some(promotion) = self.last_promotion(journal, cluster).cloned() {
             let record = PromotionRecord {
                 promotion,
                 superseded: true,
@@ -73,7 +77,12 @@ impl Databases {
 
     /// Keeps the last promotion of a cluster only if all servers answer and it is the newest record
     /// that they have.
-    pub fn adopt_promotion(&mut self, engine: &Engine, cluster: &str, found: &[NodeFenceRecord]) {
+    pub fn adopt_promotion(
+        &mut self,
+        journal: &dyn PromotionJournal,
+        cluster: &str,
+        found: &[NodeFenceRecord],
+    ) {
         let own = found.iter().filter(|node| node.cluster == cluster);
         let records: Option<Vec<_>> = own.map(|node| node.last_move.as_ref().ok()).collect();
         let newest = records
@@ -83,12 +92,12 @@ impl Databases {
             .max_by_key(|record| (record.token, &record.writer));
 
         let agrees = newest
-            .zip(self.last_promotion(engine, cluster))
+            .zip(self.last_promotion(journal, cluster))
             .is_some_and(|(record, last)| {
                 last.token == Some(record.token) && record.writer.as_ref() == Some(&last.region)
             });
         if !agrees {
-            self.supersede_promotion(engine, cluster);
+            self.supersede_promotion(journal, cluster);
         }
     }
 }
@@ -98,11 +107,23 @@ mod tests {
     use std::collections::BTreeMap;
 
     use pointsman_base::{Timestamp, Token};
+    use pointsman_database_types::Fence;
     use pointsman_stored_state::PROMOTIONS;
-    use pointsman_workflow::Fence;
     use serde_json::json;
 
     use super::*;
+
+    struct EmptyJournal;
+
+    impl PromotionJournal for EmptyJournal {
+        fn last_promotion(&self, _cluster: &str) -> Option<&Promotion> {
+            None
+        }
+
+        fn is_held(&self, _cluster: &str) -> bool {
+            false
+        }
+    }
 
     #[test]
     fn adopting_keeps_only_a_promotion_that_the_databases_confirm() {
@@ -131,18 +152,18 @@ mod tests {
                 region: String::new(),
                 last_move,
             });
-            let engine = Engine::new(1);
+            let journal = EmptyJournal;
             let mut state = BTreeMap::from([(format!("{PROMOTIONS}db"), stored.clone())]);
             let mut databases = Databases::default();
             databases.reread(&state);
-            databases.adopt_promotion(&engine, "db", &found);
+            databases.adopt_promotion(&journal, "db", &found);
             for (key, value) in databases.take_shared_changes() {
                 state.insert(key, value.unwrap());
             }
 
             databases.reread(&state);
             assert_eq!(
-                databases.last_promotion(&engine, "db").is_some(),
+                databases.last_promotion(&journal, "db").is_some(),
                 kept,
                 "{found:?}"
             );

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use pointsman_workflow::{DatabaseOp, Engine, NodeFenceRecord};
+use pointsman_database_types::{DatabaseOp, NodeFenceRecord, PromotionJournal};
 
 use super::Databases;
 use crate::DatabaseModel;
@@ -21,35 +21,35 @@ impl Databases {
     /// promotion.
     pub fn possibly_restored<'a>(
         &'a self,
-        engine: &'a Engine,
+        journal: &'a dyn PromotionJournal,
     ) -> impl Iterator<Item = &'a DatabaseOp> {
         self.by_name
             .iter()
-            .filter(|(cluster, database)| self.awaits_fence_records(engine, cluster, database))
+            .filter(|(cluster, database)| self.awaits_fence_records(journal, cluster, database))
             .filter_map(|(_, database)| database.op.as_deref())
     }
 
     fn awaits_fence_records(
         &self,
-        engine: &Engine,
+        journal: &dyn PromotionJournal,
         cluster: &str,
         database: &DatabaseModel,
     ) -> bool {
         database.succession.may_be_restored()
             && database.is_settled()
-            && engine.holder(cluster).is_none()
-            && self.last_promotion(engine, cluster).is_some()
+            && !journal.is_held(cluster)
+            && self.last_promotion(journal, cluster).is_some()
     }
 
     /// Takes the fence records of one database. If no server has the last promotion any more, it
     /// supersedes that promotion and returns the cluster's name.
     pub fn note_fence_records<'a>(
         &mut self,
-        engine: &Engine,
+        journal: &dyn PromotionJournal,
         found: &'a [NodeFenceRecord],
     ) -> Option<&'a str> {
         let cluster = &found.first()?.cluster;
-        if !self.awaits_fence_records(engine, cluster, self.get(cluster)?) {
+        if !self.awaits_fence_records(journal, cluster, self.get(cluster)?) {
             return None;
         }
 
@@ -66,13 +66,13 @@ impl Databases {
             newest = newest.max(fence.as_ref().map(|fence| fence.token));
         }
 
-        let promoted = self.last_promotion(engine, cluster)?.token;
+        let promoted = self.last_promotion(journal, cluster)?.token;
         self.update_succession(cluster, |succession, _| succession.note_history_read());
         if newest >= promoted {
             return None;
         }
 
-        self.supersede_promotion(engine, cluster);
+        self.supersede_promotion(journal, cluster);
         Some(cluster)
     }
 }

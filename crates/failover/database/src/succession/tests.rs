@@ -1,5 +1,5 @@
 use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
-use pointsman_workflow::DatabaseOp;
+use pointsman_database_types::DatabaseOp;
 use serde_json::json;
 
 use super::*;

@@ -26,11 +26,11 @@ use std::sync::LazyLock;
 use pointsman_base::{ClusterId, ServiceId};
 use pointsman_config::Config;
 use pointsman_config::schema::{Shape, shape_of};
+use pointsman_database_types::{DatabaseOp, DatabaseRole};
 use serde::de::value::StrDeserializer;
 use serde::{Deserialize, Serialize};
 
 use self::database::bootstrap;
-use self::database::op::{DatabaseOp, DatabaseRole};
 use self::database::rejoin::{self, LostCommits};
 use self::definition::{Definition, Operation, Recovery};
 use self::dial::Shares;

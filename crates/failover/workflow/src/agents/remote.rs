@@ -1,6 +1,7 @@
 //! Stages that a remote agent performs.
 
 use pointsman_config::{Config, Reached};
+use pointsman_database_types::PlannedAgent;
 use serde::{Deserialize, Serialize};
 
 use super::Op;
@@ -21,15 +22,6 @@ pub struct RemoteOp {
     /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also: Vec<PlannedAgent>,
-}
-
-/// An agent on another machine.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct PlannedAgent {
-    /// Its name in the configuration.
-    pub name: String,
-    /// How it receives calls.
-    pub reached: Reached,
 }
 
 impl RemoteOp {

@@ -6,8 +6,9 @@ use pointsman_base::Mono;
 
 use crate::DatabaseOp;
 use crate::execution::Execution;
-use crate::seen::{NodeRole, Seen, SeenNode, moment};
+use crate::seen::{Seen, moment};
 use crate::stage::Stage;
+use crate::{NodeRole, SeenNode};
 
 /// How long an old writer must be reachable before it counts as back.
 pub(super) const WRITER_UPTIME_MIN: Duration = Duration::from_secs(10);

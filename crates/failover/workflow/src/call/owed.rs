@@ -30,6 +30,52 @@ pub struct Owed {
 }
 
 impl Owed {
+    /// The obligation to fence `node`, which `promotion` has replaced. Under Patroni it covers
+    /// the whole region, because any of its servers may become the leader.
+    ///
+    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of
+    /// that region. So a server in the new writer's region is given a region of its own, named
+    /// after the server.
+    pub fn fence_of(promotion: &DatabaseOp, node: &DatabaseNode, mut fence: OwedFence) -> Self {
+        let covers_region = promotion.patroni().is_some();
+        let is_in_writer_region = node.region == promotion.region;
+        fence.server = (!covers_region).then(|| node.target.address.clone());
+        fence.within = is_in_writer_region.then(|| node.region.clone());
+
+        let name = if covers_region {
+            node.region.clone()
+        } else {
+            promotion.name_of(node)
+        };
+        let region = if is_in_writer_region {
+            name.clone()
+        } else {
+            node.region.clone()
+        };
+
+        let mut op = DatabaseOp {
+            role: DatabaseRole::Reader,
+            region: region.clone(),
+            owed: Some(Box::new(fence)),
+            ..promotion.planned()
+        };
+        for listed in &mut op.nodes {
+            if listed == node {
+                listed.region.clone_from(&region);
+            }
+        }
+
+        let what = format!(
+            "fence the old writer of `{}` in {name}, which {} has replaced",
+            op.cluster, promotion.region
+        );
+        Self {
+            region,
+            what,
+            op: Op::Database(op),
+        }
+    }
+
     /// The fence that is owed, if the obligation names its promotion or its server.
     pub fn fence(&self) -> Option<&OwedFence> {
         self.op.database()?.owed.as_deref()
@@ -49,53 +95,5 @@ impl Owed {
     /// The server to fence, if the obligation is about a single server.
     fn server(&self) -> Option<&HostPort> {
         self.fence()?.server.as_ref()
-    }
-}
-
-impl DatabaseOp {
-    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers
-    /// the whole region, because any of its servers may become the leader.
-    ///
-    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of
-    /// that region. So a server in the new writer's region is given a region of its own, named
-    /// after the server.
-    pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
-        let covers_region = self.patroni().is_some();
-        let is_in_writer_region = node.region == self.region;
-        fence.server = (!covers_region).then(|| node.target.address.clone());
-        fence.within = is_in_writer_region.then(|| node.region.clone());
-
-        let name = if covers_region {
-            node.region.clone()
-        } else {
-            self.name_of(node)
-        };
-        let region = if is_in_writer_region {
-            name.clone()
-        } else {
-            node.region.clone()
-        };
-
-        let mut op = Self {
-            role: DatabaseRole::Reader,
-            region: region.clone(),
-            owed: Some(Box::new(fence)),
-            ..self.planned()
-        };
-        for listed in &mut op.nodes {
-            if listed == node {
-                listed.region.clone_from(&region);
-            }
-        }
-
-        let what = format!(
-            "fence the old writer of `{}` in {name}, which {} has replaced",
-            op.cluster, self.region
-        );
-        Owed {
-            region,
-            what,
-            op: Op::Database(op),
-        }
     }
 }

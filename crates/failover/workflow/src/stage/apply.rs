@@ -136,7 +136,7 @@ impl Stage {
         let (Some(op), Some(promoted)) = (self.promotion_op(), outcome.promoted()) else {
             return;
         };
-        let obligations = op.obligations(promoted);
+        let obligations = Owed::left_by(op, promoted);
 
         self.is_promoted = true;
         self.promotion_token = promoted.token.or(self.promotion_token);

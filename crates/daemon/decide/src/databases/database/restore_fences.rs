@@ -124,6 +124,6 @@ impl Database {
             promotion: promotion.token,
             ..OwedFence::default()
         };
-        op.fence_of(&nodes[server], fence)
+        Owed::fence_of(&op, &nodes[server], fence)
     }
 }

@@ -2,10 +2,10 @@
 
 use pointsman_base::{ClusterId, RegionId};
 use pointsman_config::{ClusterKind, Config};
+use pointsman_database_types::{DatabaseOp, DatabaseRole, first_region};
 use serde::{Deserialize, Serialize};
 
 use super::Database;
-use super::op::{DatabaseOp, DatabaseRole};
 use crate::agents::definition::{Directed, Operation, Recovery};
 use crate::agents::reader::Reader;
 use crate::agents::{Op, Spec};
@@ -141,7 +141,7 @@ fn plan_for_one_server(
         .help("start `pointsman agent run --database FILE` there, and name it in `runs_on`"));
     }
 
-    let Some(any_region) = super::first_region(config, id) else {
+    let Some(any_region) = first_region(config, id) else {
         return Err(Unplannable::new(format!(
             "cluster `{}` has no servers",
             config.clusters.name(id)

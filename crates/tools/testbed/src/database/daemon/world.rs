@@ -6,7 +6,7 @@ use pointsman_base::{Mono, Now};
 use pointsman_cluster::WriterLog;
 use pointsman_decide::databases;
 use pointsman_decide::databases::{Assessment, Route, Successor};
-use pointsman_workflow::{Act, DatabaseOp, DatabaseRole, Hazard, NodeRole, OwedFence};
+use pointsman_workflow::{Act, DatabaseOp, DatabaseRole, Hazard, NodeRole, Owed, OwedFence};
 
 use super::Execution;
 use crate::database::World;
@@ -135,9 +135,7 @@ impl World {
                 promotion: Some(token),
                 ..OwedFence::default()
             };
-            let owed = daemon
-                .op_for(successor)
-                .fence_of(&daemon.op.nodes[at], fence);
+            let owed = Owed::fence_of(&daemon.op_for(successor), &daemon.op.nodes[at], fence);
             owed.op
                 .database()
                 .into_iter()

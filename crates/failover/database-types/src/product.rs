@@ -5,8 +5,6 @@ use pointsman_config::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::op::DatabaseOp;
-
 /// The kind of servers in a database, with the settings that only this kind has.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "StoredProduct", into = "StoredProduct")]
@@ -37,7 +35,7 @@ pub struct MysqlOp {
 impl DatabaseProduct {
     /// The product of a configured database. The configuration allows at most one of `patroni`,
     /// `cloudnative_pg` and `promote_with`.
-    pub(super) fn of(kind: &ClusterKind) -> Self {
+    pub(crate) fn of(kind: &ClusterKind) -> Self {
         match kind {
             ClusterKind::Postgres(settings) => {
                 if let Some(rest) = &settings.patroni {
@@ -55,53 +53,6 @@ impl DatabaseProduct {
             })),
             ClusterKind::Redis(settings) => Self::Redis(settings.sentinels.clone()),
             _ => Self::Postgres,
-        }
-    }
-}
-
-impl DatabaseOp {
-    /// How to reach Patroni, if it runs the servers.
-    pub fn patroni(&self) -> Option<&PatroniRest> {
-        match &self.product {
-            DatabaseProduct::Patroni(rest) => Some(rest),
-            _ => None,
-        }
-    }
-
-    /// The Kubernetes operator that runs the servers.
-    pub fn provider(&self) -> Option<&DatabaseProvider> {
-        match &self.product {
-            DatabaseProduct::Provider(provider) => Some(provider),
-            _ => None,
-        }
-    }
-
-    /// The cloud service that runs the servers.
-    pub fn cloud(&self) -> Option<&CloudService> {
-        match &self.product {
-            DatabaseProduct::Cloud(cloud) => Some(cloud),
-            _ => None,
-        }
-    }
-
-    /// The settings for MySQL and MariaDB; `None` for other products.
-    pub fn mysql(&self) -> Option<&MysqlOp> {
-        match &self.product {
-            DatabaseProduct::Mysql(mysql) => Some(mysql),
-            _ => None,
-        }
-    }
-
-    /// Whether the servers are Redis or Valkey.
-    pub fn is_redis(&self) -> bool {
-        matches!(self.product, DatabaseProduct::Redis(_))
-    }
-
-    /// The Sentinels of Redis or Valkey servers.
-    pub fn sentinels(&self) -> Option<&RedisSentinels> {
-        match &self.product {
-            DatabaseProduct::Redis(sentinels) => sentinels.as_deref(),
-            _ => None,
         }
     }
 }
@@ -158,32 +109,5 @@ impl From<DatabaseProduct> for StoredProduct {
         }
 
         stored
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_product_keeps_its_released_keys() {
-        let plan = |product: &str| {
-            format!(
-                r#"{{"cluster":"db","role":"writer","region":"us","nodes":[],"password":null,"ca":null,{product}"application":{{"roles":[],"proof":null,"database":null}},"unreachable_writer":"ask","maximum_lag":{{"bytes":1,"time":{{"secs":10,"nanos":0}}}}}}"#
-            )
-        };
-
-        for (keys, product) in [
-            ("", DatabaseProduct::Postgres),
-            (r#""redis":true,"#, DatabaseProduct::Redis(None)),
-            (
-                r#""mysql":{"replication":null},"#,
-                DatabaseProduct::Mysql(Box::default()),
-            ),
-        ] {
-            let op: DatabaseOp = serde_json::from_str(&plan(keys)).unwrap();
-            assert_eq!(op.product, product);
-            assert_eq!(serde_json::to_string(&op).unwrap(), plan(keys));
-        }
     }
 }

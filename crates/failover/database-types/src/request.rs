@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct PromotionRequest {
     /// How far the request has progressed.
     pub state: RequestState,
-    /// The facts that the promotion rules need to complete the request. This crate only stores
+    /// The facts that the promotion rules need to complete the request. The engine only stores
     /// them.
     pub terms: serde_json::Value,
 }
