@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use pointsman_agent::{ServerProcess, ServerProgram};
 use pointsman_config::{
-    ClusterKind, Config, Conninfo, Endpoint, HostPort, PostgresOptions, PostgresTls,
+    Config, Conninfo, DatabaseOptions, Endpoint, HostPort, PostgresOptions, PostgresTls,
 };
 
 use crate::cli::account::Account;
@@ -26,17 +26,26 @@ impl<'a> ConfiguredServer<'a> {
     pub fn find(config: &'a Config, host: &str, named: Option<&str>) -> Result<Self, String> {
         let mut all = Vec::new();
         for (id, cluster) in config.clusters.iter() {
+            let Some(database) = cluster.kind.database() else {
+                continue;
+            };
+
             for member in cluster
                 .groups
                 .iter()
                 .flat_map(|group| &config.groups[*group].members)
             {
-                let (address, postgres) = match (&cluster.kind, &member.endpoint) {
-                    (ClusterKind::Postgres(options), Endpoint::Postgres(it)) => {
+                let (address, postgres) = match (database, &member.endpoint) {
+                    (DatabaseOptions::Postgres(options), Endpoint::Postgres(it)) => {
                         (&it.address, Some((options, it.tls)))
                     }
-                    (ClusterKind::Mysql(_), Endpoint::Port(address)) => (address, None),
-                    _ => continue,
+                    (DatabaseOptions::Mysql(_), Endpoint::Port(address)) => (address, None),
+                    (
+                        DatabaseOptions::Postgres(_)
+                        | DatabaseOptions::Mysql(_)
+                        | DatabaseOptions::Redis(_),
+                        _,
+                    ) => continue,
                 };
                 all.push(Self {
                     cluster: config.clusters.name(id),

@@ -13,7 +13,7 @@ use std::time::Duration;
 use pointsman_agent::{GuardSettings, GuardedServer, ServerProcess, Supervisor as _, forget};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_bundle::guard_identity;
-use pointsman_config::{ClusterKind, Config, Endpoint, EtcdStore, HostPort};
+use pointsman_config::{ClusterKind, Config, DatabaseOptions, Endpoint, EtcdStore, HostPort};
 use pointsman_io::{Clock, Net, TrustFiles};
 use pointsman_log::error;
 use pointsman_sys as sys;
@@ -89,7 +89,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
 
     if arguments.install
         && data.is_none()
-        && !matches!(config.clusters[cluster_id].kind, ClusterKind::Mysql(_))
+        && matches!(config.clusters[cluster_id].kind, ClusterKind::Postgres(_))
     {
         data = install::only_data_directory();
     }
@@ -236,17 +236,23 @@ fn server(
 ) -> Result<GuardedServer, String> {
     let cluster = &config.clusters[id];
     let called = config.clusters.name(id);
-    match (&cluster.kind, data) {
-        (kind, _) if kind.failover().is_none() || kind.is_spanning_patroni() => Err(format!(
-            "`{called}` chooses its writer itself, so that no promotion would wait for a guard"
-        )),
-        (ClusterKind::Redis(_), _) => Err(format!(
+    let database = match cluster.kind.database() {
+        Some(database) if !cluster.kind.is_spanning_patroni() => database,
+        _ => {
+            return Err(format!(
+                "`{called}` chooses its writer itself, so that no promotion would wait for a guard"
+            ));
+        }
+    };
+
+    match (database, data) {
+        (DatabaseOptions::Redis(_), _) => Err(format!(
             "`{called}` is Redis: guards run only with PostgreSQL, MySQL and MariaDB"
         )),
-        (ClusterKind::Mysql(_), Some(_)) => {
+        (DatabaseOptions::Mysql(_), Some(_)) => {
             Err("MySQL and MariaDB are asked for their role: leave out `--data`".to_owned())
         }
-        (ClusterKind::Mysql(own), None) => {
+        (DatabaseOptions::Mysql(own), None) => {
             let members = cluster
                 .groups
                 .iter()
@@ -270,11 +276,15 @@ fn server(
                 )),
             }
         }
-        (_, Some(data)) if data.join("PG_VERSION").exists() => Ok(GuardedServer::Postgres(data)),
-        (_, Some(data)) => Err(format!(
+        (DatabaseOptions::Postgres(_), Some(data)) if data.join("PG_VERSION").exists() => {
+            Ok(GuardedServer::Postgres(data))
+        }
+        (DatabaseOptions::Postgres(_), Some(data)) => Err(format!(
             "{} is not a PostgreSQL data directory",
             data.display()
         )),
-        (_, None) => Err("add `--data` with the data directory of PostgreSQL".to_owned()),
+        (DatabaseOptions::Postgres(_), None) => {
+            Err("add `--data` with the data directory of PostgreSQL".to_owned())
+        }
     }
 }

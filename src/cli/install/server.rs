@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use pointsman_agent::{ServerProcess, ServerProgram};
 use pointsman_base::SecretRef;
-use pointsman_bundle::{DatabaseKind, ServerPart};
-use pointsman_config::{Access, ClusterKind, DatabaseTarget, Endpoint};
+use pointsman_bundle::{ServerPart, self_hosted_database};
+use pointsman_config::{Access, DatabaseKind, DatabaseOptions, DatabaseTarget, Endpoint};
 use pointsman_io::{
     Clock, Contact, Failure, Net, TrustFiles, mysql, postgres, redis, replace_file,
 };
@@ -25,7 +25,8 @@ pub(super) const ADMINISTRATOR_HINT: &str =
 
 pub(super) fn kind_of(host: &Host, server: &ServerPart) -> Result<DatabaseKind, String> {
     let (_, cluster) = host.cluster(&server.cluster)?;
-    DatabaseKind::of(&cluster.kind).ok_or_else(|| format!("no workflow moves `{}`", server.cluster))
+    self_hosted_database(&cluster.kind)
+        .ok_or_else(|| format!("no workflow moves `{}`", server.cluster))
 }
 
 /// The running process of a PostgreSQL, MySQL or MariaDB server.
@@ -128,8 +129,11 @@ pub(super) async fn log_in(host: &Host, server: &ServerPart) -> Result<(), Failu
     let net = Net::new();
     let mut contact = Contact::new(LOGIN_WAIT);
 
-    match (&cluster.kind, postgres_target(host, server)) {
-        (ClusterKind::Postgres(options), Some(target)) => {
+    match cluster.kind.database() {
+        Some(DatabaseOptions::Postgres(options)) => {
+            let Some(target) = postgres_target(host, server) else {
+                return Ok(());
+            };
             let login = postgres::Login {
                 address,
                 pinned: None,
@@ -144,7 +148,7 @@ pub(super) async fn log_in(host: &Host, server: &ServerPart) -> Result<(), Failu
             let opened = postgres::Session::open(&mut contact, &net, &login).await;
             opened.map(drop).map_err(|it| it.failure)
         }
-        (ClusterKind::Mysql(options), _) => {
+        Some(DatabaseOptions::Mysql(options)) => {
             let tls = trust_of(options.login.tls.as_ref());
             let login = mysql::Login {
                 address,
@@ -155,7 +159,7 @@ pub(super) async fn log_in(host: &Host, server: &ServerPart) -> Result<(), Failu
             let opened = mysql::Session::open(&mut contact, &net, &login).await;
             opened.map(drop).map_err(|it| it.failure)
         }
-        (ClusterKind::Redis(options), _) => {
+        Some(DatabaseOptions::Redis(options)) => {
             let tls = trust_of(options.tls.as_ref());
             let login = redis::Login {
                 address,
@@ -169,7 +173,7 @@ pub(super) async fn log_in(host: &Host, server: &ServerPart) -> Result<(), Failu
                 .await
                 .map(drop)
         }
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 

@@ -5,8 +5,10 @@ use std::fs;
 use std::path::Path;
 
 use pointsman_agent::ServerProcess;
-use pointsman_bundle::{DatabaseKind, GuardPart, ServerPart};
-use pointsman_config::{ClusterKind, DEFAULT_STOP_TIME, EtcdStore, HostPort};
+use pointsman_bundle::{GuardPart, ServerPart};
+use pointsman_config::{
+    ClusterKind, DEFAULT_STOP_TIME, DatabaseKind, DatabaseOptions, EtcdStore, HostPort,
+};
 use pointsman_guard::keys_of_sites;
 use pointsman_io::etcd::Client;
 use pointsman_scaffold::{CONFIGURATION, REJOIN_PASSWORD};
@@ -165,9 +167,9 @@ pub(super) fn plan_guard<'a>(
     let store = store.ok_or("the bundle's configuration has no `store.etcd`")?;
 
     // A guard reads all of this only when it starts. It reads its certificate at each connection.
-    let login = match &cluster.kind {
-        ClusterKind::Mysql(options) => Some(&options.login),
-        _ => None,
+    let login = match cluster.kind.database() {
+        Some(DatabaseOptions::Mysql(options)) => Some(&options.login),
+        Some(DatabaseOptions::Postgres(_) | DatabaseOptions::Redis(_)) | None => None,
     };
     let lease = cluster.guard_lease(DEFAULT_STOP_TIME);
     let input = format!(
@@ -254,7 +256,7 @@ fn can_register(host: &Host, server: &ServerPart, guard: &GuardPart, store: &Etc
         return Err(waits("a site leads".to_owned()));
     }
 
-    if kind_of(host, server)? == DatabaseKind::Mysql {
+    if kind_of(host, server)?.properties().guard_logs_in {
         let login = host.runtime.block_on(log_in(host, server));
         login.map_err(|why| waits(format!("the server has Pointsman's accounts: {why}")))?;
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use pointsman_bundle::{FileChange, HostPlan, SentinelPart, ServerPart};
-use pointsman_config::ClusterKind;
+use pointsman_config::{ClusterKind, DatabaseOptions};
 
 use super::etcd::Member;
 use super::files::{ETCD_USER, FilePlan};
@@ -259,11 +259,11 @@ fn prepare_server<'a>(
     host: &'a Host,
     server: &'a ServerPart,
 ) -> Result<(), String> {
-    match &host.cluster(&server.cluster)?.1.kind {
-        ClusterKind::Postgres(options) => postgres::plan(plan, host, server, options),
-        ClusterKind::Mysql(options) => mysql::plan(plan, host, server, options),
-        ClusterKind::Redis(options) => redis::plan_server(plan, host, server, options),
-        _ => Ok(()),
+    match host.cluster(&server.cluster)?.1.kind.database() {
+        Some(DatabaseOptions::Postgres(options)) => postgres::plan(plan, host, server, options),
+        Some(DatabaseOptions::Mysql(options)) => mysql::plan(plan, host, server, options),
+        Some(DatabaseOptions::Redis(options)) => redis::plan_server(plan, host, server, options),
+        None => Ok(()),
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::{ClusterId, Diagnostics, rounded_up_span, show_span};
 use pointsman_config::{
-    CheckKind, Cluster, ClusterKind, DEFAULT_GUARD_LEASE, FailoverAfter, Layer, SilentMeans,
+    CheckKind, Cluster, DEFAULT_GUARD_LEASE, FailoverAfter, Layer, SilentMeans,
 };
 use pointsman_decide::Setup;
 use pointsman_failover::RecoveryBounds;
@@ -71,11 +71,8 @@ pub fn power_cut(setup: &Setup, guarantee: &Guarantee) -> Option<PowerCut> {
         .filter(is_checked)
         .map(|id| &config.clusters[id]);
     let cluster = clusters.find(|cluster| cluster.silent_means != Some(SilentMeans::Unknown))?;
-    let may_have_guards = config.store.etcd.is_some()
-        && matches!(
-            cluster.kind,
-            ClusterKind::Postgres(_) | ClusterKind::Mysql(_)
-        );
+    let may_have_guards =
+        config.store.etcd.is_some() && cluster.kind.product().is_some_and(|it| it.supports_guards);
 
     let bounds = RecoveryBounds::of(cluster, guarantee.ttl);
     let (start_max, mut guarded_outages) = match bounds {

@@ -40,7 +40,9 @@ impl Agents {
         }
 
         let found = match op {
-            Op::Rejoin(op) if op.database.is_redis() => {
+            Op::Rejoin(op)
+                if op.database.product.kind() == pointsman_config::DatabaseKind::Redis =>
+            {
                 return database::rejoin_redis_ready(self, op, deadline).await;
             }
             Op::Rejoin(op) => return database::rejoin_ready(self, op, deadline).await,

@@ -56,7 +56,7 @@ pub async fn read_fences<S: ServerSession>(
     )
     .await;
 
-    let plan = history.plan_bars(&servers, &memories, op.mysql().is_some());
+    let plan = history.plan_bars(&servers, &memories, op.properties().guard_spares_read_only);
     bars.rebuild(plan.as_ref())
         .await
         .map_err(describe_failure)?;

@@ -178,7 +178,7 @@ impl<'a, P: Platform> Report<'a, P> {
 
     pub fn took_over(&mut self, cut: &TookOver) {
         self.promoted = true;
-        if self.task.op.mysql().is_none() && !self.task.op.is_redis() {
+        if self.task.op.properties().has_lsn {
             self.output("promote_lsn", &lsn(cut.position));
         }
     }

@@ -8,7 +8,7 @@ use pointsman_base::{SecretRef, Timestamp, Token};
 use pointsman_cluster::{Branches, GtidSet, SemiSync, WriterLog};
 use pointsman_config::{
     CloudService, DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, PatroniRest,
-    Reached, RedisSentinels, UnreachableWriter,
+    ProductProperties, Reached, RedisSentinels, UnreachableWriter,
 };
 use serde::{Deserialize, Serialize};
 
@@ -294,6 +294,11 @@ impl DatabaseOp {
         self.owed.as_ref()?.reopens.as_ref()
     }
 
+    /// The properties of the product.
+    pub fn properties(&self) -> &'static ProductProperties {
+        self.product.kind().properties()
+    }
+
     /// How to reach Patroni, if it runs the servers.
     pub fn patroni(&self) -> Option<&PatroniRest> {
         match &self.product {
@@ -326,11 +331,6 @@ impl DatabaseOp {
         }
     }
 
-    /// Whether the servers are Redis or Valkey.
-    pub fn is_redis(&self) -> bool {
-        matches!(self.product, DatabaseProduct::Redis(_))
-    }
-
     /// The Sentinels of Redis or Valkey servers.
     pub fn sentinels(&self) -> Option<&RedisSentinels> {
         match &self.product {
@@ -348,21 +348,39 @@ impl DatabaseOp {
     /// region. A cloud service does not count: its own standby is not listed, and takes over the
     /// writer's address.
     pub fn elects_locally(&self) -> bool {
-        matches!(
-            self.product,
-            DatabaseProduct::Patroni(_)
-                | DatabaseProduct::Provider(_)
-                | DatabaseProduct::Redis(Some(_))
-        )
+        match &self.product {
+            DatabaseProduct::Patroni(_) | DatabaseProduct::Provider(_) => true,
+            DatabaseProduct::Redis(sentinels) => sentinels.is_some(),
+            DatabaseProduct::Postgres | DatabaseProduct::Cloud(_) | DatabaseProduct::Mysql(_) => {
+                false
+            }
+        }
     }
 
     /// Whether Patroni, an operator or a cloud runs the servers. Each replaces a primary within its
     /// region, which begins a timeline, and manages slots and synchronous standbys.
     pub fn is_managed(&self) -> bool {
-        matches!(
-            self.product,
-            DatabaseProduct::Patroni(_) | DatabaseProduct::Provider(_) | DatabaseProduct::Cloud(_)
-        )
+        match self.product {
+            DatabaseProduct::Patroni(_)
+            | DatabaseProduct::Provider(_)
+            | DatabaseProduct::Cloud(_) => true,
+            DatabaseProduct::Postgres | DatabaseProduct::Mysql(_) | DatabaseProduct::Redis(_) => {
+                false
+            }
+        }
+    }
+
+    /// Whether the last step of a stage makes the other servers follow the writer, by a command to
+    /// each of them.
+    pub fn repoints_servers(&self) -> bool {
+        match &self.product {
+            DatabaseProduct::Mysql(mysql) => mysql.replication.is_some(),
+            DatabaseProduct::Redis(_) => true,
+            DatabaseProduct::Postgres
+            | DatabaseProduct::Patroni(_)
+            | DatabaseProduct::Provider(_)
+            | DatabaseProduct::Cloud(_) => false,
+        }
     }
 
     /// Whether the servers are PostgreSQL, and not [managed](Self::is_managed).
@@ -391,11 +409,7 @@ impl DatabaseOp {
 
     /// The unit in which the servers count their log.
     pub fn unit(&self) -> LagUnit {
-        if self.mysql().is_some() {
-            LagUnit::Entries
-        } else {
-            LagUnit::Bytes
-        }
+        self.properties().lag_unit
     }
 }
 

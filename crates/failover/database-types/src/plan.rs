@@ -2,7 +2,7 @@
 
 use pointsman_base::{ClusterId, RegionId};
 use pointsman_config::{
-    ClusterKind, Config, DatabaseTarget, Endpoint, PostgresTls, WithoutStandby,
+    Config, DatabaseOptions, DatabaseTarget, Endpoint, PostgresTls, WithoutStandby,
 };
 
 use crate::op::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole};
@@ -61,14 +61,14 @@ impl DatabaseOp {
     ) -> Result<Self, UnmovableWriter> {
         let name = config.clusters.name(id);
         let cluster = &config.clusters[id];
-        let Some(failover) = cluster.kind.failover() else {
+        let Some(database) = cluster.kind.database() else {
             return Err(UnmovableWriter::OtherSystem {
                 cluster: name.to_string(),
                 system: cluster.kind.as_str(),
             });
         };
 
-        let nodes = list_nodes(config, id)?;
+        let nodes = list_nodes(config, id, database)?;
         let region = config.regions.name(region).to_string();
         if !nodes.iter().any(|node| node.region == region) {
             return Err(UnmovableWriter::NoNode {
@@ -77,6 +77,7 @@ impl DatabaseOp {
             });
         }
 
+        let failover = database.failover();
         let op = Self {
             cluster: name.to_string(),
             role,
@@ -85,7 +86,7 @@ impl DatabaseOp {
             password: None,
             ca: None,
             identity: None,
-            product: DatabaseProduct::of(&cluster.kind),
+            product: DatabaseProduct::of(database),
             ignore_operator: false,
             application: ApplicationOp::default(),
             unreachable_writer: failover.unreachable_writer,
@@ -102,13 +103,13 @@ impl DatabaseOp {
             owed: None,
             promoted: None,
         };
-        Ok(with_product_settings(op, &cluster.kind))
+        Ok(with_product_settings(op, database))
     }
 
     /// An operation of which only the servers and the login matter; `None` unless the cluster is a
     /// database with one writer over all its regions.
     pub fn for_inspection(config: &Config, cluster: ClusterId) -> Option<Self> {
-        config.clusters[cluster].kind.failover()?;
+        config.clusters[cluster].kind.database()?;
         let region = first_region(config, cluster)?;
         Self::plan(config, cluster, DatabaseRole::Reader, region).ok()
     }
@@ -125,7 +126,11 @@ pub fn first_region(config: &Config, id: ClusterId) -> Option<RegionId> {
 }
 
 /// All servers of a cluster, in the order of the configuration.
-fn list_nodes(config: &Config, id: ClusterId) -> Result<Vec<DatabaseNode>, UnmovableWriter> {
+fn list_nodes(
+    config: &Config,
+    id: ClusterId,
+    database: DatabaseOptions<'_>,
+) -> Result<Vec<DatabaseNode>, UnmovableWriter> {
     let name = config.clusters.name(id);
     let cluster = &config.clusters[id];
 
@@ -138,7 +143,7 @@ fn list_nodes(config: &Config, id: ClusterId) -> Result<Vec<DatabaseNode>, Unmov
         }
 
         for member in &group.members {
-            if let Some(target) = target(&cluster.kind, &member.endpoint) {
+            if let Some(target) = target(database, &member.endpoint) {
                 let region = config.regions.name(member.region).to_string();
                 nodes.push(DatabaseNode { region, target });
             }
@@ -149,9 +154,9 @@ fn list_nodes(config: &Config, id: ClusterId) -> Result<Vec<DatabaseNode>, Unmov
 }
 
 /// Adds the login and the other settings that differ between PostgreSQL, MySQL and Redis.
-fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
-    match kind {
-        ClusterKind::Postgres(settings) => DatabaseOp {
+fn with_product_settings(op: DatabaseOp, database: DatabaseOptions<'_>) -> DatabaseOp {
+    match database {
+        DatabaseOptions::Postgres(settings) => DatabaseOp {
             password: settings.password.clone(),
             ca: settings.ca.as_deref().map(Box::from),
             identity: settings.identity.clone().map(Box::new),
@@ -164,7 +169,7 @@ fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
             },
             ..op
         },
-        ClusterKind::Mysql(settings) => {
+        DatabaseOptions::Mysql(settings) => {
             let access = settings.login.tls.clone().unwrap_or_default();
             DatabaseOp {
                 password: settings.login.password.clone(),
@@ -177,7 +182,7 @@ fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
                 ..op
             }
         }
-        ClusterKind::Redis(settings) => {
+        DatabaseOptions::Redis(settings) => {
             let access = settings.tls.clone().unwrap_or_default();
             DatabaseOp {
                 password: settings.login.password.clone(),
@@ -186,27 +191,25 @@ fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
                 ..op
             }
         }
-        _ => op,
     }
 }
 
-/// A server of a database whose writer can be moved, and the user to log in as.
-fn target(kind: &ClusterKind, endpoint: &Endpoint) -> Option<DatabaseTarget> {
-    match (kind, endpoint) {
-        (ClusterKind::Postgres(_), Endpoint::Postgres(target)) => Some(target.clone()),
-        (ClusterKind::Mysql(settings), Endpoint::Port(address)) => Some(DatabaseTarget {
-            address: address.clone(),
+/// A server of the database, and the user to log in as.
+fn target(database: DatabaseOptions<'_>, endpoint: &Endpoint) -> Option<DatabaseTarget> {
+    match database {
+        DatabaseOptions::Postgres(_) => endpoint.postgres().cloned(),
+        DatabaseOptions::Mysql(settings) => Some(DatabaseTarget {
+            address: endpoint.port()?.clone(),
             user: settings.login.user.clone(),
             database: String::new(),
             tls: tls_mode(settings.login.tls.is_some()),
         }),
-        (ClusterKind::Redis(settings), Endpoint::Port(address)) => Some(DatabaseTarget {
-            address: address.clone(),
+        DatabaseOptions::Redis(settings) => Some(DatabaseTarget {
+            address: endpoint.port()?.clone(),
             user: settings.login.user.clone().unwrap_or_default(),
             database: String::new(),
             tls: tls_mode(settings.tls.is_some()),
         }),
-        _ => None,
     }
 }
 

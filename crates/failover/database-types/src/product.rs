@@ -1,7 +1,8 @@
 //! The kind of servers that a `database` stage acts on, and who manages them.
 
 use pointsman_config::{
-    CloudService, ClusterKind, DatabaseProvider, MysqlUser, PatroniRest, RedisSentinels,
+    CloudService, DatabaseKind, DatabaseOptions, DatabaseProvider, MysqlUser, PatroniRest,
+    RedisSentinels,
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,9 +36,9 @@ pub struct MysqlOp {
 impl DatabaseProduct {
     /// The product of a configured database. The configuration allows at most one of `patroni`,
     /// `cloudnative_pg` and `promote_with`.
-    pub(crate) fn of(kind: &ClusterKind) -> Self {
-        match kind {
-            ClusterKind::Postgres(settings) => {
+    pub(crate) fn of(database: DatabaseOptions<'_>) -> Self {
+        match database {
+            DatabaseOptions::Postgres(settings) => {
                 if let Some(rest) = &settings.patroni {
                     Self::Patroni(Box::new(rest.clone()))
                 } else if let Some(provider) = &settings.provider {
@@ -48,11 +49,21 @@ impl DatabaseProduct {
                     Self::Postgres
                 }
             }
-            ClusterKind::Mysql(settings) => Self::Mysql(Box::new(MysqlOp {
+            DatabaseOptions::Mysql(settings) => Self::Mysql(Box::new(MysqlOp {
                 replication: settings.replication.clone(),
             })),
-            ClusterKind::Redis(settings) => Self::Redis(settings.sentinels.clone()),
-            _ => Self::Postgres,
+            DatabaseOptions::Redis(settings) => Self::Redis(settings.sentinels.clone()),
+        }
+    }
+
+    /// The product, whoever manages its servers.
+    pub fn kind(&self) -> DatabaseKind {
+        match self {
+            Self::Postgres | Self::Patroni(_) | Self::Provider(_) | Self::Cloud(_) => {
+                DatabaseKind::Postgres
+            }
+            Self::Mysql(_) => DatabaseKind::Mysql,
+            Self::Redis(_) => DatabaseKind::Redis,
         }
     }
 }
@@ -77,15 +88,25 @@ struct StoredProduct {
 
 impl From<StoredProduct> for DatabaseProduct {
     fn from(stored: StoredProduct) -> Self {
-        if let Some(mysql) = stored.mysql {
+        // Every field is named, so that a new key cannot be read as PostgreSQL by mistake.
+        let StoredProduct {
+            patroni,
+            provider,
+            cloud,
+            mysql,
+            redis,
+            sentinels,
+        } = stored;
+
+        if let Some(mysql) = mysql {
             Self::Mysql(mysql)
-        } else if stored.redis {
-            Self::Redis(stored.sentinels)
-        } else if let Some(rest) = stored.patroni {
+        } else if redis {
+            Self::Redis(sentinels)
+        } else if let Some(rest) = patroni {
             Self::Patroni(rest)
-        } else if let Some(provider) = stored.provider {
+        } else if let Some(provider) = provider {
             Self::Provider(provider)
-        } else if let Some(cloud) = stored.cloud {
+        } else if let Some(cloud) = cloud {
             Self::Cloud(cloud)
         } else {
             Self::Postgres

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now};
 use pointsman_cluster::{Durability, Rewinds, Round, WriterLog};
-use pointsman_config::{ClusterKind, Config, Group, SystemFamily};
+use pointsman_config::{ClusterKind, Config, Group};
 use serde::{Deserialize, Serialize};
 
 use crate::unseen::UnseenLife;
@@ -50,8 +50,7 @@ fn addresses(group: &Group) -> Vec<String> {
 
 /// Whether a group has the servers of a database whose one writer may be in any of its regions.
 pub(crate) fn spans_regions(config: &Config, group: &Group) -> bool {
-    let family = config.clusters[group.cluster].kind.profile().family;
-    group.inside.is_none() && matches!(family, SystemFamily::Database)
+    group.inside.is_none() && config.clusters[group.cluster].kind.database().is_some()
 }
 
 /// The configured addresses of the servers of each database that spans regions.
@@ -67,10 +66,8 @@ pub fn database_servers(config: &Config) -> BTreeMap<String, Vec<String>> {
     servers
 }
 
-/// Whether a log position can stand for different data after a rewind. This excludes Redis, which
-/// begins a new stream whenever it starts, so its offsets are never ambiguous.
 fn reuses_positions(kind: &ClusterKind) -> bool {
-    matches!(kind, ClusterKind::Postgres(_) | ClusterKind::Mysql(_))
+    kind.product().is_some_and(|it| it.reuses_positions)
 }
 
 impl Log {

@@ -190,7 +190,7 @@ impl<'a> Topology<'a> {
     ) -> bool {
         // All replicas of a Redis primary report its replication ID, even through other replicas.
         // One with another ID follows a dead primary, and takes a minute to notice that.
-        if self.op.is_redis() && standby.source.is_some() {
+        if self.op.properties().standbys_name_primary && standby.source.is_some() {
             return false;
         }
 

@@ -293,10 +293,8 @@ fn without_region(
 fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String> {
     let op = case.op();
     let (writer, _) = writer?;
-    let is_repointed = op.spanning_patroni().is_some()
-        || op.provider().is_some()
-        || op.is_redis()
-        || op.mysql().is_some_and(|mysql| mysql.replication.is_some());
+    let is_repointed =
+        op.spanning_patroni().is_some() || op.provider().is_some() || op.repoints_servers();
     let direct = case.others(writer).filter(|(_, state)| {
         !state.is_primary()
             && case
@@ -327,10 +325,10 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
              the new writer until you or a `role: standby` stage repoint them{}",
             names.join(" and "),
             case.name(writer),
-            if op.mysql().is_some() {
-                ""
-            } else {
+            if op.properties().may_need_pg_rewind {
                 ", and may need pg_rewind"
+            } else {
+                ""
             }
         )
     })

@@ -174,13 +174,13 @@ impl<'a> Case<'a> {
             region: at.region.clone(),
             address: at.target.address.to_string(),
             // A privilege may concern this server's own database.
-            database: if op.mysql().is_some() {
-                String::new()
-            } else {
+            database: if op.properties().statements_name_database {
                 op.nodes[id].target.database.clone()
+            } else {
+                String::new()
             },
             sql: sql.clone(),
-            redis: op.is_redis(),
+            redis: op.properties().uses_redis_commands,
         };
 
         let on_subscribers = defect

@@ -181,11 +181,7 @@ fn follows(
     (id, state): Reachable<'_>,
     (writer, writers): Reachable<'_>,
 ) -> Result<(), AttemptVerdict> {
-    let is_meant_to = case.op().is_redis()
-        || case
-            .op()
-            .mysql()
-            .is_some_and(|mysql| mysql.replication.is_some());
+    let is_meant_to = case.op().repoints_servers();
     let does = state.stalled.is_none()
         && case
             .snapshot

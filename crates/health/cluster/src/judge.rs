@@ -67,7 +67,7 @@ pub fn judge(
         SystemFamily::Peers => peers::judge(&case, past, family.peers()),
         SystemFamily::Component => component::judge(&case, past, family.component()),
         SystemFamily::Patroni => patroni::judge(&case, past, family.patroni()),
-        SystemFamily::Database => {
+        SystemFamily::Database(_) => {
             let clues = clues.with_positions_in(group, case.group);
             database::judge(&case, past, family.writer(), &clues)
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::{CheckId, Mono};
 use pointsman_check::{EarlyProbe, Target};
 use pointsman_cluster::{Facts, Judgement, NodeView, Round, Standing};
-use pointsman_config::{ClusterKind, Config, RestartedWriter, Schedule};
+use pointsman_config::{Config, Schedule};
 use pointsman_region::{ConfirmationRequest, ProbeSource};
 
 use super::HealthTracker;
@@ -127,10 +127,7 @@ impl HealthTracker {
     /// be ready to be reopened.
     fn track_restart(&mut self, config: &Config, round: &Round, now: Mono) -> bool {
         let cluster = &config.clusters[config.groups[round.group].cluster];
-        let reopens = matches!(
-            &cluster.kind,
-            ClusterKind::Mysql(options) if options.restarted_writer == RestartedWriter::Reopen
-        );
+        let reopens = cluster.kind.reopens_restarted_writer();
 
         let state = &mut self.groups[round.group];
         if !reopens || round.views.iter().any(is_writer) {

@@ -166,7 +166,7 @@ fn time_until_members_notice(config: &Config, check: CheckId) -> Duration {
 
     if matches!(
         profile.family,
-        SystemFamily::Database | SystemFamily::Canary
+        SystemFamily::Database(_) | SystemFamily::Canary
     ) {
         return Duration::ZERO;
     }

@@ -4,33 +4,20 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use pointsman_base::ClusterId;
-use pointsman_config::{ClusterKind, Config, Endpoint, HostPort, Reached};
+use pointsman_config::{ClusterKind, Config, DatabaseKind, Endpoint, HostPort, Reached};
 use pointsman_scaffold::{CA, INVENTORY};
 
 use crate::inventory::HostInventory;
 use crate::manifest::{EtcdPart, GuardPart, HostPlan, SentinelPart, ServerPart};
 
-/// The protocol of a database whose hosts get bundles.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DatabaseKind {
-    /// PostgreSQL, also under Patroni.
-    Postgres,
-    /// MySQL or MariaDB.
-    Mysql,
-    /// Redis or Valkey.
-    Redis,
-}
-
-impl DatabaseKind {
-    /// `None` if no workflow moves this cluster, or a provider runs its servers.
-    pub fn of(kind: &ClusterKind) -> Option<Self> {
-        match kind {
-            ClusterKind::Postgres(_) if !kind.has_provider() => Some(Self::Postgres),
-            ClusterKind::Mysql(_) => Some(Self::Mysql),
-            ClusterKind::Redis(_) => Some(Self::Redis),
-            _ => None,
-        }
+/// The product of a database whose hosts get bundles; `None` if no workflow moves this cluster, or
+/// a provider runs its servers.
+pub fn self_hosted_database(kind: &ClusterKind) -> Option<DatabaseKind> {
+    if kind.has_provider() {
+        return None;
     }
+
+    Some(kind.database()?.kind())
 }
 
 /// The hosts of an installation: first the sites, then the others.
@@ -196,11 +183,12 @@ fn guard_options(
 impl PlannedHosts {
     fn add_database(&mut self, config: &Config, id: ClusterId, guard: Option<&GuardPart>) {
         let cluster = &config.clusters[id];
-        let Some(kind) = DatabaseKind::of(&cluster.kind) else {
+        let Some(kind) = self_hosted_database(&cluster.kind) else {
             return;
         };
         let name = config.clusters.name(id);
-        let can_guard = kind != DatabaseKind::Redis && !cluster.kind.is_spanning_patroni();
+        let product = kind.properties();
+        let can_guard = product.supports_guards && !cluster.kind.is_spanning_patroni();
 
         let groups = cluster.groups.iter().map(|group| &config.groups[*group]);
         let members = Vec::from_iter(groups.flat_map(|group| &group.members));
@@ -227,7 +215,7 @@ impl PlannedHosts {
                 cluster: name.to_string(),
                 region: region.to_string(),
                 address: address.clone(),
-                agent: if kind == DatabaseKind::Redis {
+                agent: if product.rejoins_by_region {
                     None
                 } else {
                     agent

@@ -16,7 +16,7 @@ pub mod server_settings;
 pub use archive::{BUNDLE_BYTES_MAX, Bundle, DamagedBundle, is_inside, sha256};
 pub use contents::{Mention, files_of_host, mentions, without_secrets};
 pub use edits::{FileChange, with_block};
-pub use hosts::{DatabaseKind, PlannedHosts, plan_hosts};
+pub use hosts::{PlannedHosts, plan_hosts, self_hosted_database};
 pub use inventory::HostInventory;
 pub use manifest::{
     EtcdPart, FileReader, GuardPart, HostPlan, Manifest, PackedFile, SentinelPart, ServerPart,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use pointsman_base::listed;
-use pointsman_config::{CheckKind, Cluster, ClusterKind, Config, CrashingWriter, MissingName};
+use pointsman_config::{CheckKind, Cluster, Config, CrashingWriter, MissingName};
 use pointsman_decide::Setup;
 
 use crate::Urgency::Note;
@@ -59,7 +59,7 @@ pub(crate) fn unset_keys(setup: &Setup) -> Vec<Diagnosis> {
             "has a full or hanging disk, its check still passes",
             "add a `heartbeat`",
             |it| {
-                matches!(it.kind, ClusterKind::Postgres(_) | ClusterKind::Mysql(_))
+                it.kind.product().is_some_and(|it| it.supports_heartbeat)
                     && it.kind.heartbeat().is_none()
             },
         ),

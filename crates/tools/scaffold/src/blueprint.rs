@@ -3,7 +3,7 @@
 use pointsman_config::HostPort;
 
 use crate::answers::{AnswerConflict, InitAnswers, Names};
-use crate::database::{DatabaseServers, System};
+use crate::database::DatabaseServers;
 use crate::file_names::AGENT_TOKEN;
 use crate::values::{DatabaseServer, Domain, Label};
 use crate::yaml::scalar;
@@ -123,7 +123,10 @@ impl Blueprint {
     }
 
     pub(crate) fn has_agents(&self) -> bool {
-        self.rejoins() && self.database().is_some_and(|it| it.system != System::Redis)
+        self.rejoins()
+            && self
+                .database()
+                .is_some_and(|it| !it.system.properties().rejoins_by_region)
     }
 
     pub(crate) fn agents(&self) -> Vec<Agent<'_>> {
@@ -168,7 +171,7 @@ impl Blueprint {
             && !self.answers.etcd.endpoints.is_empty()
             && self
                 .database()
-                .is_some_and(|it| it.system != System::Redis && !it.spans_regions())
+                .is_some_and(|it| it.system.properties().supports_guards && !it.spans_regions())
     }
 
     pub(crate) fn has_bundles(&self) -> bool {

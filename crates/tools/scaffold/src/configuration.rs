@@ -270,11 +270,11 @@ fn regions(plan: &Blueprint) -> String {
 }
 
 fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
-    let is_postgres = database.system == System::Postgres;
-    let key = match database.system {
-        System::Postgres => "postgres",
-        System::Mysql | System::Mariadb => "mysql",
-        System::Redis => "redis",
+    let product = database.system.properties();
+    let key = product.key;
+    let has_conninfo = match database.system {
+        System::Postgres => true,
+        System::Mysql | System::Mariadb | System::Redis => false,
     };
     let sslmode = match (&database.ca, database.has_tls) {
         (Some(_), _) => "verify-full",
@@ -282,7 +282,7 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
         (None, false) => "prefer",
     };
     let member = |address: &HostPort| {
-        if is_postgres {
+        if has_conninfo {
             format!(
                 "host={} port={} user=pointsman sslmode={sslmode}",
                 address.host, address.port
@@ -305,20 +305,20 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
         );
     }
 
-    if !is_postgres {
+    if !has_conninfo {
         out += "      user: pointsman\n";
     }
 
     out += &format!("      password: {{file: {PASSWORD}}}\n");
     if let Some(ca) = database.ca.as_ref().map(|ca| scalar(ca.display())) {
-        out += &if is_postgres {
+        out += &if has_conninfo {
             format!("      ca: {ca}\n")
         } else {
             format!("      tls: {{ca: {ca}}}\n")
         };
     }
 
-    if plan.has_agents() && !is_postgres {
+    if plan.has_agents() && matches!(database.system, System::Mysql | System::Mariadb) {
         out += &format!(
             "      replication: {{user: {REJOIN_USER}, password: {{file: {REJOIN_PASSWORD}}}}}\n"
         );
@@ -342,11 +342,11 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
     out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys \
             hear starts the failover\n";
     out += "      crashing_writer: fail_over   # so does a writer that keeps crashing\n";
-    if !is_postgres && database.system != System::Redis {
+    if product.restarts_read_only {
         out += "      restarted_writer: reopen   # a writer that has only restarted accepts writes \
                 again\n";
     }
-    if database.system != System::Redis {
+    if product.supports_heartbeat {
         out += &format!(
             "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {PASSWORD}}}}}   # or \
              cannot commit\n"

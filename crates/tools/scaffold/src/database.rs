@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use pointsman_base::listed;
-use pointsman_config::HostPort;
+use pointsman_config::{DatabaseKind, HostPort, ProductProperties};
 
 use crate::answers::AnswerConflict;
 use crate::patroni::PatroniAccess;
@@ -24,6 +24,17 @@ pub enum System {
     Mariadb,
     /// Redis or Valkey.
     Redis,
+}
+
+impl System {
+    pub(crate) fn properties(self) -> &'static ProductProperties {
+        let kind = match self {
+            Self::Postgres => DatabaseKind::Postgres,
+            Self::Mysql | Self::Mariadb => DatabaseKind::Mysql,
+            Self::Redis => DatabaseKind::Redis,
+        };
+        kind.properties()
+    }
 }
 
 impl FromStr for System {

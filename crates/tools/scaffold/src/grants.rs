@@ -68,7 +68,7 @@ GRANT BINLOG ADMIN, BINLOG MONITOR ON *.* TO pointsman_heartbeat@'%';
 ";
 
 pub(crate) fn file_name(system: System) -> &'static str {
-    if system == System::Redis {
+    if system.properties().uses_redis_commands {
         "create-user.redis"
     } else {
         "create-user.sql"

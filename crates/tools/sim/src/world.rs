@@ -77,7 +77,7 @@ impl World {
         let group = &config.groups[id];
         let family = config.clusters[group.cluster].kind.profile().family;
         let (first, others) = match family {
-            SystemFamily::Database | SystemFamily::Patroni => ("w", "s"),
+            SystemFamily::Database(_) | SystemFamily::Patroni => ("w", "s"),
             SystemFamily::Component => ("m", "m"),
             _ => ("L", "f"),
         };
@@ -100,7 +100,7 @@ impl World {
                 (_, SystemFamily::Replicas(options)) => {
                     replica_view(config, options, group, (&letters, member), at)
                 }
-                (letter, SystemFamily::Database) => postgres_view(letter),
+                (letter, SystemFamily::Database(_)) => postgres_view(letter),
                 (letter, SystemFamily::Component) => component_view(&letters, member, letter),
                 (letter, SystemFamily::Sentinel) => redis_view(letter),
                 (letter, SystemFamily::Patroni) => patroni_view(&letters, letter),

@@ -475,8 +475,11 @@ impl Binder<'_> {
         endpoint: impl FnMut(&mut Self, &Placed<String>) -> Option<Endpoint>,
     ) {
         let mut schedule = self.times(&frame, &place);
-        let is_sql = matches!(kind, ClusterKind::Postgres(_) | ClusterKind::Mysql(_));
-        if is_sql && frame.timeout.is_none() && self.defaults.timeout == Schedule::DEFAULT.timeout {
+        let has_slow_login = kind.product().is_some_and(|it| it.has_slow_login);
+        if has_slow_login
+            && frame.timeout.is_none()
+            && self.defaults.timeout == Schedule::DEFAULT.timeout
+        {
             schedule.timeout = SQL_TIMEOUT.min(schedule.interval);
         }
 

@@ -318,7 +318,7 @@ impl Database {
     pub(crate) fn is_read_only_without_fence(&self, server: usize) -> bool {
         // The check reports a read-only primary as trouble unless its fence record explains that.
         let facts = self.topology().facts(server);
-        self.scope.op.mysql().is_some()
+        self.scope.op.properties().restarts_read_only
             && facts.is_some_and(|facts| facts.fenced && facts.trouble.is_some())
     }
 

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now};
-use pointsman_config::{ClusterKind, RestartedWriter};
 use pointsman_database::{Databases, WriterRestart};
 use pointsman_workflow::{Call, Gate, NodeRole, Outcome, Owed, Reopening};
 
@@ -104,10 +103,8 @@ impl Situation<'_> {
         let cluster = &op.cluster;
         let engine = self.engine;
 
-        let is_configured = matches!(
-            &self.setup.config.clusters[database.scope.id].kind,
-            ClusterKind::Mysql(options) if options.restarted_writer == RestartedWriter::Reopen
-        );
+        let kind = &self.setup.config.clusters[database.scope.id].kind;
+        let is_configured = kind.reopens_restarted_writer();
         let may_change_roles =
             self.storage.decides() && self.gate() == Gate::Open && engine.is_armed();
         let is_busy = self.is_reopening(cluster)

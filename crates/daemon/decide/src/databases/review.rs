@@ -186,7 +186,7 @@ impl Oversight {
             AlertKind::ReplacedWriter => OUTAGE_GRACE,
 
             // A replica needs a moment to connect to a new writer, and to catch up.
-            AlertKind::LoweredDurability if op.mysql().is_some() => OUTAGE_GRACE,
+            AlertKind::LoweredDurability if op.properties().is_semi_synchronous => OUTAGE_GRACE,
             AlertKind::LoweredDurability | AlertKind::DivergedStandbys => Duration::ZERO,
 
             // The guard of a server that has just been promoted needs a moment to report that.

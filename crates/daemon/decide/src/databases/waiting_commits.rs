@@ -12,6 +12,7 @@ use std::time::Duration;
 use pointsman_base::Mono;
 use pointsman_cluster::DatabaseFacts;
 use pointsman_database::Topology;
+use pointsman_workflow::DatabaseProduct;
 
 /// How long commits must wait without any confirmation. A distant or busy standby confirms late,
 /// but it keeps confirming.
@@ -97,29 +98,35 @@ impl CommitAlone {
         let address = &op.nodes[writer].target.address;
         let host = &address.host;
 
-        let (place, statement) = if op.mysql().is_some() {
-            let semi_sync = topology.facts(writer).and_then(|it| it.semi_sync.as_ref());
-            let statement = semi_sync.and_then(|it| it.statement_to_disable());
-            (
-                format!("as an administrator of {address}"),
-                statement.map(|sql| format!("{sql};")),
-            )
-        } else if op.patroni().is_some() {
-            // `ALTER SYSTEM` would override the standbys that Patroni chooses from then on.
-            let command = "patronictl edit-config --force --set synchronous_mode=false \
-                           --pg synchronous_standby_names=null";
-            (format!("on {host}"), Some(command.to_owned()))
-        } else if op.is_managed() {
-            ("in its provider's settings".to_owned(), None)
-        } else {
-            // `ALTER SYSTEM` cannot share a `-c` with another statement.
-            let command = format!(
-                "psql -p {} -c \"SHOW synchronous_standby_names\" \
-                 -c \"ALTER SYSTEM SET synchronous_standby_names = ''\" \
-                 -c \"SELECT pg_reload_conf()\"",
-                address.port
-            );
-            (format!("as a superuser on {host}"), Some(command))
+        let (place, statement) = match op.product {
+            DatabaseProduct::Mysql(_) => {
+                let semi_sync = topology.facts(writer).and_then(|it| it.semi_sync.as_ref());
+                let statement = semi_sync.and_then(|it| it.statement_to_disable());
+                (
+                    format!("as an administrator of {address}"),
+                    statement.map(|sql| format!("{sql};")),
+                )
+            }
+            DatabaseProduct::Patroni(_) => {
+                // `ALTER SYSTEM` would override the standbys that Patroni chooses from then on.
+                let command = "patronictl edit-config --force --set synchronous_mode=false \
+                               --pg synchronous_standby_names=null";
+                (format!("on {host}"), Some(command.to_owned()))
+            }
+            DatabaseProduct::Provider(_) | DatabaseProduct::Cloud(_) => {
+                ("in its provider's settings".to_owned(), None)
+            }
+            // Redis has no synchronous standbys, so its commits never wait.
+            DatabaseProduct::Postgres | DatabaseProduct::Redis(_) => {
+                // `ALTER SYSTEM` cannot share a `-c` with another statement.
+                let command = format!(
+                    "psql -p {} -c \"SHOW synchronous_standby_names\" \
+                     -c \"ALTER SYSTEM SET synchronous_standby_names = ''\" \
+                     -c \"SELECT pg_reload_conf()\"",
+                    address.port
+                );
+                (format!("as a superuser on {host}"), Some(command))
+            }
         };
 
         Self {

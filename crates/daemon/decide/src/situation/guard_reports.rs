@@ -25,7 +25,7 @@ impl<'a> Situation<'a> {
         let address = topology.address(writer);
         let is_only_server = topology.in_region(region).count() == 1;
         let mut matching = reports.into_iter().filter(|(name, heard)| {
-            if topology.op.mysql().is_some() {
+            if topology.op.properties().guard_logs_in {
                 is_only_server || *name == address
             } else {
                 !heard.report.is_standby

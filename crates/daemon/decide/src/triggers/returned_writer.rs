@@ -359,7 +359,9 @@ impl Planner<'_> {
         } = self.situation;
         let model = databases.get(&key.cluster)?;
         let topology = model.topology()?;
-        if topology.op.mysql().is_none() || !model.has_broken_cascade(&key.region) {
+        if !topology.op.properties().rejoins_to_restore_cascades
+            || !model.has_broken_cascade(&key.region)
+        {
             return None;
         }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, Token};
-use pointsman_workflow::{Act, Call, ExecutionId, Hazard, Op, with_phrases};
+use pointsman_workflow::{Act, Call, DatabaseProduct, ExecutionId, Hazard, Op, with_phrases};
 use serde::{Deserialize, Serialize, Serializer};
 
 /// The time that is reserved for transmitting the call and its answer.
@@ -56,12 +56,16 @@ pub(super) fn serialize_op<S: Serializer>(op: &Op, serializer: S) -> Result<S::O
         Op::Database(database) if database.hands_over_after_rewind() => {
             serializer.collect_map([("diverged_database", database)])
         }
-        Op::Database(database) if database.is_redis() => {
-            serializer.collect_map([("redis_database", database)])
-        }
-        Op::Database(database) if database.provider().is_some() => {
-            serializer.collect_map([("provided_database", database)])
-        }
+        Op::Database(database) => match database.product {
+            DatabaseProduct::Redis(_) => serializer.collect_map([("redis_database", database)]),
+            DatabaseProduct::Provider(_) => {
+                serializer.collect_map([("provided_database", database)])
+            }
+            DatabaseProduct::Postgres
+            | DatabaseProduct::Patroni(_)
+            | DatabaseProduct::Cloud(_)
+            | DatabaseProduct::Mysql(_) => op.serialize(serializer),
+        },
         Op::Capacity(capacity) if capacity.restores() => {
             serializer.collect_map([("previous_capacity", capacity)])
         }

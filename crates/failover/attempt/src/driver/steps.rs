@@ -340,7 +340,7 @@ impl<S: ServerSession> Attempt<'_, S> {
             .counted(id, plan, self.survey.snapshot(), counted);
 
         // A Redis server with data of its own saves it instead of following.
-        if is_nothing || has_branched || self.task.op.is_redis() {
+        if is_nothing || has_branched || self.task.op.properties().saves_diverged_data {
             self.follow(plan, id).await;
         }
 

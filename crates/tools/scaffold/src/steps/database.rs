@@ -150,10 +150,10 @@ impl Blueprint {
     ) -> Vec<UserStep> {
         let agents = self.agents();
         let mut steps = Vec::new();
-        let user = if database.system == System::Postgres {
-            "postgres"
-        } else {
-            "mysql"
+        let user = match database.system {
+            System::Postgres => "postgres",
+            // The hosts of Redis get neither an agent nor a guard.
+            System::Mysql | System::Mariadb | System::Redis => "mysql",
         };
         for server in &database.servers {
             let agent = agents.iter().find(|it| it.server.address == server.address);

@@ -429,7 +429,7 @@ impl Attempt {
     /// Repoints a MySQL server if a user for replication is configured. Otherwise the agent only
     /// gives advice.
     fn follow(&self, world: &mut World, at: usize, writer: usize, log: &Log) {
-        if self.op.is_redis() {
+        if world.cluster.product == Product::Valkey {
             return self.follow_if_contained(world, at, (writer, log));
         }
 

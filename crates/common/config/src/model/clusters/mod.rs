@@ -1,6 +1,7 @@
 //! Clustered systems: what each one is, its groups of voters, and how to talk to its members.
 //!
-//! [`ClusterKind::profile`] holds what the rest of the program must know of each system.
+//! [`ClusterKind::profile`] holds what the rest of the program must know of each system, and
+//! [`ProductProperties`] what it must know of each database whose writer it can move.
 
 mod access;
 mod canaries;
@@ -11,6 +12,7 @@ mod messaging;
 mod mysql;
 mod parts;
 mod postgres;
+mod products;
 mod profile;
 mod sentinels;
 mod voters;
@@ -26,6 +28,7 @@ pub use messaging::*;
 pub use mysql::*;
 pub use parts::*;
 pub use postgres::*;
+pub use products::*;
 pub use profile::*;
 pub use sentinels::*;
 pub use voters::*;
@@ -163,6 +166,26 @@ pub struct Failover {
     pub receiver_timeout: &'static str,
 }
 
+impl DatabaseOptions<'_> {
+    /// What a workflow may do when it moves the writer.
+    pub fn failover(self) -> Failover {
+        let (unreachable_writer, crashing_writer, maximum_lag) = match self {
+            Self::Postgres(own) => (own.unreachable_writer, own.crashing_writer, own.maximum_lag),
+            Self::Mysql(own) => (own.unreachable_writer, own.crashing_writer, own.maximum_lag),
+            Self::Redis(own) => (own.unreachable_writer, own.crashing_writer, own.maximum_lag),
+        };
+
+        let product = self.properties();
+        Failover {
+            unreachable_writer,
+            crashing_writer,
+            maximum_lag,
+            unit: product.lag_unit,
+            receiver_timeout: product.receiver_timeout,
+        }
+    }
+}
+
 impl ClusterKind {
     /// The key that names the system in the configuration.
     pub fn as_str(&self) -> &'static str {
@@ -174,44 +197,38 @@ impl ClusterKind {
         self.profile().lag
     }
 
+    /// The product and its options; `None` unless a workflow can move the writer.
+    pub fn database(&self) -> Option<DatabaseOptions<'_>> {
+        match self.profile().family {
+            SystemFamily::Database(database) => Some(database),
+            _ => None,
+        }
+    }
+
+    /// The properties of the product; `None` unless a workflow can move the writer.
+    pub fn product(&self) -> Option<&'static ProductProperties> {
+        self.database().map(DatabaseOptions::properties)
+    }
+
     /// What a workflow may do when it moves the writer; `None` if no workflow can move it.
     pub fn failover(&self) -> Option<Failover> {
-        let (unreachable_writer, crashing_writer, maximum_lag, receiver_timeout) = match self {
-            Self::Postgres(own) => (
-                own.unreachable_writer,
-                own.crashing_writer,
-                own.maximum_lag,
-                "wal_receiver_timeout",
-            ),
-            Self::Mysql(own) => (
-                own.unreachable_writer,
-                own.crashing_writer,
-                own.maximum_lag,
-                "slave_net_timeout",
-            ),
-            Self::Redis(own) => (
-                own.unreachable_writer,
-                own.crashing_writer,
-                own.maximum_lag,
-                "repl-timeout",
-            ),
-            _ => return None,
-        };
-        Some(Failover {
-            unreachable_writer,
-            crashing_writer,
-            maximum_lag,
-            unit: self.lag()?,
-            receiver_timeout,
-        })
+        self.database().map(DatabaseOptions::failover)
     }
 
     /// The login with which checks commit on the writer.
     pub fn heartbeat(&self) -> Option<&Heartbeat> {
-        match self {
-            Self::Postgres(own) => own.heartbeat.as_ref(),
-            Self::Mysql(own) => own.heartbeat.as_ref(),
-            _ => None,
+        match self.database()? {
+            DatabaseOptions::Postgres(own) => own.heartbeat.as_ref(),
+            DatabaseOptions::Mysql(own) => own.heartbeat.as_ref(),
+            DatabaseOptions::Redis(_) => None,
+        }
+    }
+
+    /// Whether the daemon lets a writer accept writes again after its restart.
+    pub fn reopens_restarted_writer(&self) -> bool {
+        match self.database() {
+            Some(DatabaseOptions::Mysql(own)) => own.restarted_writer == RestartedWriter::Reopen,
+            Some(DatabaseOptions::Postgres(_) | DatabaseOptions::Redis(_)) | None => false,
         }
     }
 
@@ -233,7 +250,7 @@ impl ClusterKind {
 
     /// Whether `role: standby` acts on a whole region, and needs no agent on the servers' hosts.
     pub fn rejoins_by_region(&self) -> bool {
-        matches!(self, Self::Redis(_)) || self.has_provider()
+        self.product().is_some_and(|it| it.rejoins_by_region) || self.has_provider()
     }
 
     /// What the parts of a sharded system are called, and how many of them may be lost.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Canary, CassandraOptions, ClusterKind, Endpoint, LostMax, Member};
+use super::{Canary, CassandraOptions, ClusterKind, DatabaseOptions, Endpoint, LostMax, Member};
 use crate::model::{HostPort, LagUnit};
 
 /// What the rest of the program must know of a system, besides how to talk to it.
@@ -30,6 +30,22 @@ pub struct Profile<'a> {
     pub has_one_endpoint: bool,
 }
 
+impl<'a> Profile<'a> {
+    fn of_database(database: DatabaseOptions<'a>) -> Self {
+        let product = database.properties();
+        Self {
+            name: product.key,
+            family: SystemFamily::Database(database),
+            voters: Voters::Uncounted,
+            lag: Some(product.lag_unit),
+            parts: None,
+            linearizable_timeout: None,
+            misses_silence: None,
+            has_one_endpoint: false,
+        }
+    }
+}
+
 /// Systems that are judged alike, because their members report the same facts.
 #[derive(Clone, Copy, Debug)]
 pub enum SystemFamily<'a> {
@@ -44,7 +60,7 @@ pub enum SystemFamily<'a> {
     /// Patroni names the primary, and its members report one another.
     Patroni,
     /// One writer and its standbys, without an election.
-    Database,
+    Database(DatabaseOptions<'a>),
     /// Every token range has replicas of its own, and needs enough of them for the consistency
     /// level in these options.
     Replicas(&'a CassandraOptions),
@@ -187,16 +203,7 @@ impl ClusterKind {
                 misses_silence: None,
                 has_one_endpoint: false,
             },
-            Self::Postgres(_) => Profile {
-                name: "postgres",
-                family: SystemFamily::Database,
-                voters: Voters::Uncounted,
-                lag: Some(LagUnit::Bytes),
-                parts: None,
-                linearizable_timeout: None,
-                misses_silence: None,
-                has_one_endpoint: false,
-            },
+            Self::Postgres(options) => Profile::of_database(DatabaseOptions::Postgres(options)),
             Self::Rabbitmq(options) => Profile {
                 name: "rabbitmq",
                 family: SystemFamily::Peers,
@@ -248,26 +255,8 @@ impl ClusterKind {
                 misses_silence: None,
                 has_one_endpoint: false,
             },
-            Self::Mysql(_) => Profile {
-                name: "mysql",
-                family: SystemFamily::Database,
-                voters: Voters::Uncounted,
-                lag: Some(LagUnit::Entries),
-                parts: None,
-                linearizable_timeout: None,
-                misses_silence: None,
-                has_one_endpoint: false,
-            },
-            Self::Redis(_) => Profile {
-                name: "redis",
-                family: SystemFamily::Database,
-                voters: Voters::Uncounted,
-                lag: Some(LagUnit::Bytes),
-                parts: None,
-                linearizable_timeout: None,
-                misses_silence: None,
-                has_one_endpoint: false,
-            },
+            Self::Mysql(options) => Profile::of_database(DatabaseOptions::Mysql(options)),
+            Self::Redis(options) => Profile::of_database(DatabaseOptions::Redis(options)),
             Self::RedisSentinel(_) => Profile {
                 name: "redis_sentinel",
                 family: SystemFamily::Sentinel,

@@ -69,7 +69,7 @@ impl Database {
         let op = &self.scope.op;
         let timeline = Some(self.probed[server].progress.timeline);
 
-        if op.mysql().is_some() || op.is_redis() {
+        if op.properties().timelines_count_promotions {
             timeline >= successor_timeline
         } else if op.elects_locally() {
             // Patroni also begins timelines in a region that was replaced, so only the agent can

@@ -1,7 +1,7 @@
 //! `role: standby`: makes a server follow the writer.
 
 use pointsman_base::{ClusterId, RegionId};
-use pointsman_config::{ClusterKind, Config};
+use pointsman_config::{Config, DatabaseOptions};
 use pointsman_database_types::{DatabaseOp, DatabaseRole, first_region};
 use serde::{Deserialize, Serialize};
 
@@ -45,8 +45,8 @@ fn check_rejoin_of_server(reader: &mut Reader<'_>, spec: &Database, cluster: Clu
             .help("leave out `region`, and name that agent in `runs_on`");
     }
 
-    match &reader.config.clusters[cluster].kind {
-        ClusterKind::Mysql(mysql) if mysql.replication.is_none() => {
+    match reader.config.clusters[cluster].kind.database() {
+        Some(DatabaseOptions::Mysql(mysql)) if mysql.replication.is_none() => {
             reader
                 .diagnostics
                 .error(
@@ -56,8 +56,9 @@ fn check_rejoin_of_server(reader: &mut Reader<'_>, spec: &Database, cluster: Clu
                 .help("add `replication: {user: NAME, password: {file: FILE}}` to the cluster");
             false
         }
-        ClusterKind::Mysql(_) | ClusterKind::Postgres(_) => true,
-        _ => {
+        Some(DatabaseOptions::Mysql(_) | DatabaseOptions::Postgres(_)) => true,
+        // Redis rejoins by region, so only other systems get here.
+        Some(DatabaseOptions::Redis(_)) | None => {
             let name = reader.config.clusters.name(cluster);
             let message = format!(
                 "`role: standby` needs PostgreSQL, MySQL, MariaDB, Redis or Valkey, and `{name}` \

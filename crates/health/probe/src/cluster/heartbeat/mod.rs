@@ -10,7 +10,7 @@ mod postgres;
 use std::time::Duration;
 
 use pointsman_cluster::LinearizableResult;
-use pointsman_config::{Cluster, ClusterKind, Endpoint};
+use pointsman_config::{Cluster, DatabaseOptions, Endpoint};
 use pointsman_io::{Contact, Net};
 
 /// One session that hangs may be an accident. With this many, no further commit is begun.
@@ -29,14 +29,14 @@ pub(crate) async fn commit(
     };
     let login = cluster.kind.heartbeat()?;
     let contact = &mut Contact::new(time_limit(cluster));
-    Some(match &cluster.kind {
-        ClusterKind::Postgres(options) => {
+    Some(match cluster.kind.database()? {
+        DatabaseOptions::Postgres(options) => {
             postgres::commit(contact, net, options, writer.postgres()?, login, beat).await
         }
-        ClusterKind::Mysql(options) => {
+        DatabaseOptions::Mysql(options) => {
             mysql::commit(contact, net, options, writer.port()?, login, beat).await
         }
-        _ => return None,
+        DatabaseOptions::Redis(_) => return None,
     })
 }
 

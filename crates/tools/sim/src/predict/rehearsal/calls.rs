@@ -392,7 +392,7 @@ impl<'a> TestedWorld<'a> {
             remark(Remark::Delay(takes));
         }
 
-        if op.application.proof.is_none() && !op.is_redis() {
+        if op.application.proof.is_none() && op.properties().supports_write_proof {
             remark(Remark::Trusted(format!(
                 "the new writer of `{}` admits applications (`application.proof` would test that)",
                 op.cluster

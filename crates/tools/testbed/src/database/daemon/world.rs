@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now};
 use pointsman_cluster::WriterLog;
+use pointsman_config::DatabaseKind;
 use pointsman_decide::databases;
 use pointsman_decide::databases::{Assessment, Route, Successor};
 use pointsman_workflow::{Act, DatabaseOp, DatabaseRole, Hazard, NodeRole, Owed, OwedFence};
@@ -35,7 +36,7 @@ impl World {
         let round = self.cluster.round();
         let memory = &mut self.daemon.memory;
         memory.log = WriterLog::record_round(memory.log.take(), &round, now);
-        if !self.daemon.op.is_redis() {
+        if self.daemon.op.product.kind() != DatabaseKind::Redis {
             memory
                 .rewinds
                 .record_round(&self.daemon.op.addresses(), &round, now.wall);
