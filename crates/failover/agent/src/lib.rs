@@ -237,11 +237,6 @@ impl Agents {
             Op::Exec(op) => exec::perform(call, op, deadline).await,
             Op::Http(op) => http::perform(net, call, op, deadline).await,
             Op::Notify(op) => notify::perform(net, &self.mails, call, op, deadline).await,
-            Op::Rejoin(op)
-                if op.database.product.kind() == pointsman_config::DatabaseKind::Redis =>
-            {
-                Box::pin(database::rejoin_redis(self, call, op, deadline)).await
-            }
             Op::Rejoin(op) => database::rejoin(self, call, op, deadline).await,
             Op::Remote(op) => self.dispatch(call, op, deadline).await,
             Op::Update(op) => pointsman_external_zone::perform(net, call, op, deadline).await,

@@ -40,11 +40,6 @@ impl Agents {
         }
 
         let found = match op {
-            Op::Rejoin(op)
-                if op.database.product.kind() == pointsman_config::DatabaseKind::Redis =>
-            {
-                return database::rejoin_redis_ready(self, op, deadline).await;
-            }
             Op::Rejoin(op) => return database::rejoin_ready(self, op, deadline).await,
             Op::Bootstrap(op) => return database::bootstrap_ready(net, op, deadline).await,
             Op::Database(op) => return database::ready(self, op, deadline).await,

@@ -22,12 +22,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use pointsman_attempt::{self as attempt, Platform as _, SessionShelf};
-use pointsman_config::{DatabaseHost, HostProduct};
+use pointsman_config::{DatabaseHost, DatabaseKind, HostProduct};
 use pointsman_io::Deadline;
 use pointsman_promotion::{MissedWriter, WriterHistory};
-use pointsman_workflow::{
-    Call, DatabaseOp, DatabaseProduct, NodeFenceRecord, Outcome, ReadinessFinding, RejoinOp,
-};
+use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Outcome, ReadinessFinding, RejoinOp};
 
 use self::host::directory::{Directory, Layout};
 use self::mysql::rejoin::installation::Mysql;
@@ -37,7 +35,30 @@ use super::Agents;
 
 pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
 pub(super) use postgres::rejoin::retire::{serve as serve_host, tend as tend_retired};
-pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_ready};
+
+/// Evaluates an expression in which `$product` is the module of an operation's product.
+///
+/// Each of these modules has `Node`, `perform`, `rejoin::perform`, `rejoin::ready` and
+/// `returned_sessions::end`. A trait cannot do this job: the compiler knows that an attempt's
+/// future is `Send` only for a concrete `Node`.
+macro_rules! with_product {
+    ($op:expr, $product:ident => $body:expr) => {
+        match $op.product.kind() {
+            DatabaseKind::Postgres => {
+                use self::postgres as $product;
+                $body
+            }
+            DatabaseKind::Mysql => {
+                use self::mysql as $product;
+                $body
+            }
+            DatabaseKind::Redis => {
+                use self::redis as $product;
+                $body
+            }
+        }
+    };
+}
 
 /// Time limit for ending the sessions at one server.
 const END_SESSIONS_TIME_MAX: Duration = Duration::from_secs(30);
@@ -70,48 +91,48 @@ pub(super) async fn perform(
         return Box::pin(attempt::reopen::<mysql::Node>(task, reopening)).await;
     }
 
-    match op.product {
-        DatabaseProduct::Mysql(_) => Box::pin(attempt::perform::<mysql::Node>(task)).await,
-        DatabaseProduct::Redis(_) => Box::pin(redis::perform(task)).await,
-        _ => Box::pin(attempt::perform::<postgres::Node>(task)).await,
-    }
+    with_product!(op, product => Box::pin(product::perform(task)).await)
 }
 
-/// Makes the server on this host follow the writer.
+/// Makes the server on this host, or all servers of a region, follow the writer.
 pub(super) async fn rejoin(
     agents: &Agents,
     call: &Call,
     op: &RejoinOp,
     deadline: Deadline,
 ) -> Outcome {
-    match op.database.product {
-        DatabaseProduct::Mysql(_) => mysql::rejoin::perform(agents, call, op, deadline).await,
-        DatabaseProduct::Provider(_) => {
-            Box::pin(rejoin_provided::perform(agents, call, op, deadline))
-                .await
-                .unwrap_or_else(|ended| ended)
-        }
-        DatabaseProduct::Cloud(_) => Box::pin(cloud::rejoin(agents, call, op, deadline)).await,
-        _ => postgres::rejoin::perform(agents, call, op, deadline).await,
+    if op.database.provider().is_some() {
+        return Box::pin(rejoin_provided::perform(agents, call, op, deadline))
+            .await
+            .unwrap_or_else(|ended| ended);
     }
+    if op.database.cloud().is_some() {
+        return Box::pin(cloud::rejoin(agents, call, op, deadline)).await;
+    }
+
+    with_product!(op.database, product => {
+        Box::pin(product::rejoin::perform(agents, call, op, deadline)).await
+    })
 }
 
-/// Tests whether the server on this host could rejoin. Changes nothing.
+/// Tests whether a rejoin could be performed now. Changes nothing.
 pub(super) async fn rejoin_ready(
     agents: &Agents,
     op: &RejoinOp,
     deadline: Deadline,
 ) -> Vec<ReadinessFinding> {
-    match op.database.product {
-        DatabaseProduct::Mysql(_) => Box::pin(mysql::rejoin::ready(agents, op, deadline)).await,
-        DatabaseProduct::Provider(_) => {
-            Box::pin(rejoin_provided::ready(agents, op, deadline)).await
-        }
-        DatabaseProduct::Cloud(_) => vec![ReadinessFinding::advice(
-            "a replaced instance cannot rejoin: the stage prints how to create a new replica",
-        )],
-        _ => Box::pin(postgres::rejoin::ready(agents, op, deadline)).await,
+    if op.database.provider().is_some() {
+        return Box::pin(rejoin_provided::ready(agents, op, deadline)).await;
     }
+    if op.database.cloud().is_some() {
+        return vec![ReadinessFinding::advice(
+            "a replaced instance cannot rejoin: the stage prints how to create a new replica",
+        )];
+    }
+
+    with_product!(op.database, product => {
+        Box::pin(product::rejoin::ready(agents, op, deadline)).await
+    })
 }
 
 /// Removes the spare copies on this host that have expired, or whose space the server needs.
@@ -147,15 +168,9 @@ pub(super) async fn ready(
     op: &DatabaseOp,
     deadline: Deadline,
 ) -> Vec<ReadinessFinding> {
-    match op.product {
-        DatabaseProduct::Mysql(_) => {
-            Box::pin(attempt::readiness::<mysql::Node>(agents, op, deadline)).await
-        }
-        DatabaseProduct::Redis(_) => {
-            Box::pin(attempt::readiness::<redis::Node>(agents, op, deadline)).await
-        }
-        _ => Box::pin(attempt::readiness::<postgres::Node>(agents, op, deadline)).await,
-    }
+    with_product!(op, product => {
+        Box::pin(attempt::readiness::<product::Node>(agents, op, deadline)).await
+    })
 }
 
 /// Reads the fence records of all servers.
@@ -164,15 +179,9 @@ pub(super) async fn remembered(
     op: &DatabaseOp,
     patience: Duration,
 ) -> Vec<NodeFenceRecord> {
-    match op.product {
-        DatabaseProduct::Mysql(_) => {
-            Box::pin(attempt::remembered::<mysql::Node>(agents, op, patience)).await
-        }
-        DatabaseProduct::Redis(_) => {
-            Box::pin(attempt::remembered::<redis::Node>(agents, op, patience)).await
-        }
-        _ => Box::pin(attempt::remembered::<postgres::Node>(agents, op, patience)).await,
-    }
+    with_product!(op, product => {
+        Box::pin(attempt::remembered::<product::Node>(agents, op, patience)).await
+    })
 }
 
 /// Ends the sessions of applications at a server that accepts no writes, and returns their number.
@@ -194,17 +203,11 @@ pub(super) async fn end_application_sessions(
     };
 
     let node = &op.nodes[server];
-    match op.product {
-        DatabaseProduct::Mysql(_) => Box::pin(mysql::returned_sessions::end(task, node))
+    with_product!(op, product => {
+        Box::pin(product::returned_sessions::end(task, node))
             .await
-            .map_err(|error| error.to_string()),
-        DatabaseProduct::Redis(_) => Box::pin(redis::returned_sessions::end(task, node))
-            .await
-            .map_err(|error| error.to_string()),
-        _ => Box::pin(postgres::returned_sessions::end(task, node))
-            .await
-            .map_err(|error| error.to_string()),
-    }
+            .map_err(|error| error.to_string())
+    })
 }
 
 /// Reads the fence records, and rebuilds the bars if there is a `history`.
@@ -214,39 +217,16 @@ pub(super) async fn read_fences(
     history: Option<&WriterHistory>,
     site: &str,
 ) -> Result<Vec<NodeFenceRecord>, String> {
-    match op.product {
-        DatabaseProduct::Mysql(_) => {
-            Box::pin(attempt::read_fences::<mysql::Node>(
-                agents, op, history, site,
-            ))
-            .await
-        }
-        DatabaseProduct::Redis(_) => {
-            Box::pin(attempt::read_fences::<redis::Node>(
-                agents, op, history, site,
-            ))
-            .await
-        }
-        _ => {
-            Box::pin(attempt::read_fences::<postgres::Node>(
-                agents, op, history, site,
-            ))
-            .await
-        }
-    }
+    with_product!(op, product => {
+        Box::pin(attempt::read_fences::<product::Node>(agents, op, history, site)).await
+    })
 }
 
 /// Prepares the replacement of a writer. Changes nothing.
 pub(super) async fn prepare(agents: &Agents, op: &DatabaseOp, missed: &MissedWriter) {
-    match op.product {
-        DatabaseProduct::Mysql(_) => {
-            Box::pin(attempt::prepare::<mysql::Node>(agents, op, missed)).await;
-        }
-        DatabaseProduct::Redis(_) => {
-            Box::pin(attempt::prepare::<redis::Node>(agents, op, missed)).await;
-        }
-        _ => Box::pin(attempt::prepare::<postgres::Node>(agents, op, missed)).await,
-    }
+    with_product!(op, product => {
+        Box::pin(attempt::prepare::<product::Node>(agents, op, missed)).await;
+    });
 }
 
 /// Removes the bar of a region whose servers all follow the writer.
@@ -256,11 +236,7 @@ pub(super) async fn lift_unneeded_bar(
     region: &str,
     site: &str,
 ) -> Result<(), String> {
-    use attempt::lift_unneeded_bar as lift;
-
-    match op.product {
-        DatabaseProduct::Mysql(_) => Box::pin(lift::<mysql::Node>(agents, op, region, site)).await,
-        DatabaseProduct::Redis(_) => Box::pin(lift::<redis::Node>(agents, op, region, site)).await,
-        _ => Box::pin(lift::<postgres::Node>(agents, op, region, site)).await,
-    }
+    with_product!(op, product => {
+        Box::pin(attempt::lift_unneeded_bar::<product::Node>(agents, op, region, site)).await
+    })
 }

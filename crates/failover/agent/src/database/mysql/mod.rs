@@ -41,7 +41,7 @@ use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::{
     ConfiguredSource, Counted, Defect, FenceRecord, Log, ReportedState, Stream, Stuck, WriteRole,
 };
-use pointsman_workflow::{Act, DatabaseNode, TookOver};
+use pointsman_workflow::{Act, DatabaseNode, Outcome, TookOver};
 
 use self::settings::Settings;
 use super::task::Task;
@@ -53,6 +53,10 @@ use pointsman_attempt::{
 
 /// Too many connections, of all users or of this one.
 const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
+
+pub(super) fn perform(task: Task<'_>) -> impl Future<Output = Outcome> {
+    pointsman_attempt::perform::<Node>(task)
+}
 
 fn no_answer(error: MysqlFailure) -> NoAnswer {
     NoAnswer {

@@ -36,7 +36,7 @@ use pointsman_promotion::{
     Counted, Defect, FenceRecord, Log, ProviderChange, ReportedState, ServerId, ServerProfile,
     Snapshot, Stuck, WriteRole, lsn,
 };
-use pointsman_workflow::{Act, DatabaseNode, TookOver};
+use pointsman_workflow::{Act, DatabaseNode, Outcome, TookOver};
 
 use super::task::{Task, stopped};
 use crate::CallResult;
@@ -44,6 +44,10 @@ use pointsman_attempt::Pulse;
 use pointsman_attempt::{
     Depth, Fencing, NoAnswer, ProvenFence, ServerSession, SessionShelf, WriterEntry,
 };
+
+pub(super) fn perform(task: Task<'_>) -> impl Future<Output = Outcome> {
+    pointsman_attempt::perform::<Node>(task)
+}
 
 fn no_answer(error: SqlFailure) -> NoAnswer {
     // The server is starting up, or has no free connection.
