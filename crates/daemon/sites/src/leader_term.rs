@@ -70,6 +70,7 @@ impl Sites {
         // replaced has lower revisions, so an offset keeps new tokens above all earlier ones.
         let ahead = Ahead::read(&state).above(term, version.head.epoch);
         let epoch = term + ahead.by;
+        debug_assert!(epoch > version.head.epoch, "fencing tokens only grow");
 
         let stored_values = self
             .copy

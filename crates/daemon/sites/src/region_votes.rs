@@ -137,6 +137,11 @@ impl<'a> Side<'a> {
             return None;
         }
         let typical = self.typical_sighting()?;
+        debug_assert!(
+            self.sightings()
+                .all(|sighting| sighting.health.is_bad() == typical.health.is_bad()),
+            "a site that sees the region serve never counts towards its loss"
+        );
 
         let description = match config.sites.len() {
             1 => typical.why.description.clone(),

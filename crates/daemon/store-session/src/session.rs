@@ -189,6 +189,11 @@ impl StoreSession {
         if let Err(ended) = self.advance(input, now) {
             self.end_connection(ended, now);
         }
+
+        debug_assert!(
+            !matches!(self.phase, Phase::Revoking { .. }) || self.leads_until().is_none(),
+            "another site can lead as soon as the lease is revoked"
+        );
     }
 
     fn advance(&mut self, input: SessionInput, now: Mono) -> Result<(), Ended> {
@@ -340,6 +345,8 @@ impl State {
         }
         self.own.lose();
         self.forget(why);
+        debug_assert!(!self.feed.leads(), "a site without the store never leads");
+
         self.notify(SharedEvent::Away(why.to_owned()));
     }
 

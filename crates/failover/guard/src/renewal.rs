@@ -239,6 +239,11 @@ impl Renewal {
     }
 
     fn keep_lease(&mut self, state: &State) -> Next {
+        debug_assert!(
+            self.permission == Permission::Granted,
+            "a promotion would wait for ever if a barred writer kept its lease"
+        );
+
         let Some(lease) = state.leases.writer else {
             return self.register(state);
         };
@@ -248,6 +253,11 @@ impl Renewal {
 
     /// Writes the record and the key of the lease, and first takes a lease if there is none.
     fn register(&mut self, state: &State) -> Next {
+        debug_assert!(
+            state.held.vouches,
+            "a promotion relies on the record, so the guard must be armed first"
+        );
+
         let Some(lease) = state.leases.writer else {
             return self.grant(state, Step::GrantingLease);
         };
@@ -409,6 +419,11 @@ impl Renewal {
     /// A registration that is still on its way fails without its lease. Under a bar, the server may
     /// still be stopping, so the lease is left to expire.
     fn revoke(&mut self, state: &mut State) -> Next {
+        debug_assert!(
+            !state.held.vouches,
+            "a promotion takes a vouching guard without a lease as proof of a stopped writer"
+        );
+
         match state.leases.writer.take() {
             Some(lease) if self.stored.barred.is_none() => {
                 self.step = Step::Revoking;

@@ -111,6 +111,10 @@ impl Execution {
         if context.may_dispatch {
             self.collect_due_calls(context, &mut next);
         }
+        debug_assert!(
+            !self.is_on_hold() || next.calls.iter().all(|due| due.call.act == Act::Observe),
+            "a paused execution makes no attempt"
+        );
 
         next
     }
@@ -228,6 +232,12 @@ impl Execution {
     }
 
     fn record_intent(&self, stage: &Stage, act: Act, next: &mut Next) {
+        debug_assert_eq!(
+            stage.is_open(),
+            act == Act::Observe,
+            "an attempt with an unknown outcome is checked, and never simply repeated"
+        );
+
         next.records.push(Record::Intent(Intent {
             of: self.stage_subject(stage),
             act,

@@ -78,6 +78,7 @@ impl Stage {
         if act == Act::Apply && (announces_request || self.is_free_attempt(answer)) {
             self.counted_attempts = self.counted_attempts.saturating_sub(1);
         }
+        debug_assert!(self.counted_attempts <= self.attempts);
         self.count_inconclusive_checks(act, answer);
 
         self.note_success(outcome);
