@@ -14,7 +14,8 @@ use pointsman_store_protocol::Leader;
 use pointsman_store_protocol::guards::of_cluster;
 use pointsman_workflow::{DatabaseOp, NodeFenceRecord};
 
-use crate::guards::{ClusterGuards, read, store_of, write};
+use crate::etcd::{read, store_of, write};
+use crate::guards::ClusterGuards;
 use crate::inspect::{observed, remembered};
 use crate::platform::{AttemptProgress, GuardStore, Platform, Task, inspection};
 use crate::server::ServerSession;

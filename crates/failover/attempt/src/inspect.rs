@@ -44,7 +44,7 @@ pub async fn readiness<S: ServerSession>(
     let mut findings = promotion::readiness(survey.snapshot(), &earlier, op);
     for (id, state) in survey.snapshot().reachable() {
         let writes = state.role != WriteRole::Standby;
-        findings.extend(guards.trouble(op, &op.nodes[id].region, writes).await);
+        findings.extend(guards.first_fault(op, &op.nodes[id].region, writes).await);
         if let Some(setting) = op.context.failover_after.map(FailoverAfter::new) {
             findings.extend(guards.unsuitable_lease(&op.nodes[id].region, setting).await);
         }

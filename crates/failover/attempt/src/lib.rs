@@ -21,6 +21,7 @@
 
 mod bars;
 mod driver;
+mod etcd;
 mod guards;
 mod host_messages;
 mod hosts;
