@@ -42,20 +42,14 @@ async fn describe<P: Platform>(
         .rejoins
         .iter()
         .filter(|rejoin| rejoin.region.as_deref().is_none_or(&is_wanted));
-    let each = rejoins.map(|rejoin| async move {
-        match ask(
-            task,
-            &rejoin.agent,
-            HostRequest::Describe,
-            task.deadline.within(DESCRIBE_TIME_MAX),
-        )
-        .await
-        {
+    let descriptions = rejoins.map(|rejoin| async move {
+        let until = task.deadline.within(DESCRIBE_TIME_MAX);
+        match ask(task, &rejoin.agent, HostRequest::Describe, until).await {
             Ok(HostAnswer::Described(description)) => Some((rejoin.clone(), description)),
             _ => None,
         }
     });
-    join_all(each).await.into_iter().flatten().collect()
+    join_all(descriptions).await.into_iter().flatten().collect()
 }
 
 impl Hosts {
@@ -63,17 +57,16 @@ impl Hosts {
     pub async fn complete<P: Platform>(&mut self, task: Task<'_, P>, snapshot: &mut Snapshot) {
         let Task { op, call, .. } = task;
 
-        // An ordinary failover must not wait for any agent.
+        // An ordinary failover must not wait for any agent. The agents matter only to a planned
+        // move, and to a server that lacks its synchronous standbys.
+        let do_all_answer = snapshot.absent().next().is_none();
         let is_needed = snapshot.reachable().any(|(_, state)| {
-            let is_planned = state.is_primary() && snapshot.absent().next().is_none();
-            is_planned
-                || state
-                    .profile
-                    .synchronous
-                    .as_ref()
-                    .is_some_and(|waits| !waits.is_met())
+            let is_planned_move = state.is_primary() && do_all_answer;
+            let synchronous = state.profile.synchronous.as_ref();
+            is_planned_move || synchronous.is_some_and(|standbys| !standbys.is_met())
         });
-        if self.0.is_none() && is_needed && (call.act == Act::Apply || call.stage.is_empty()) {
+        let is_check_of_stage = call.act == Act::Observe && !call.stage.is_empty();
+        if self.0.is_none() && is_needed && !is_check_of_stage {
             let answers = |region: &str| {
                 snapshot
                     .reachable()
@@ -87,14 +80,14 @@ impl Hosts {
                 continue;
             };
 
-            let own = self
-                .0
-                .iter()
-                .flatten()
-                .filter(|(_, it)| it.server == node.target.address);
-            for (rejoin, name) in
-                own.filter_map(|(rejoin, it)| Some((rejoin, it.standby_name.as_ref()?)))
-            {
+            for (rejoin, description) in self.0.iter().flatten() {
+                let Some(name) = &description.standby_name else {
+                    continue;
+                };
+                if description.server != node.target.address {
+                    continue;
+                }
+
                 state.profile.can_retire = state.role != WriteRole::Standby;
                 if rejoin.is_immediate {
                     state.profile.rejoins_as = Some(name.clone());
@@ -103,6 +96,7 @@ impl Hosts {
         }
     }
 
+    /// Sends a request to the agent on a server's host.
     async fn order<P: Platform>(
         &self,
         task: Task<'_, P>,
@@ -110,12 +104,10 @@ impl Hosts {
         request: HostRequest,
         until: CallDeadline<P>,
     ) -> Result<HostAnswer, HostFailure> {
-        match self
-            .0
-            .iter()
-            .flatten()
-            .find(|(_, it)| it.server == task.op.nodes[id].target.address)
-        {
+        let address = &task.op.nodes[id].target.address;
+        let mut agents = self.0.iter().flatten();
+
+        match agents.find(|(_, description)| description.server == *address) {
             Some((rejoin, _)) => ask(task, &rejoin.agent, request, until).await,
             None => Err(HostFailure {
                 why: "its agent does not answer".to_owned(),
@@ -156,12 +148,14 @@ impl Hosts {
     /// Whether an earlier attempt of this execution has shut a server down.
     pub async fn has_retired<P: Platform>(&mut self, task: Task<'_, P>, id: ServerId) -> bool {
         let described = describe(task, |_| true).await;
-        let has = described.iter().any(|(_, it)| {
+        let has_retired = described.iter().any(|(_, it)| {
             it.server == task.op.nodes[id].target.address
                 && it.retired_by.as_ref() == Some(&task.call.execution.0)
         });
-        self.0 = has.then_some(described);
-        has
+
+        // Otherwise the agents are asked again when they are needed.
+        self.0 = if has_retired { Some(described) } else { None };
+        has_retired
     }
 
     /// Starts a retired server as a primary.
@@ -173,8 +167,12 @@ impl Hosts {
         let resumed = self
             .order(task, id, HostRequest::Resume, task.deadline)
             .await;
-        resumed
-            .map(|_| self.0 = None)
-            .map_err(|failure| format!("the old writer cannot be started: {}", failure.why))
+        if let Err(failure) = resumed {
+            return Err(format!("the old writer cannot be started: {}", failure.why));
+        }
+
+        // The descriptions are those of a server that was shut down.
+        self.0 = None;
+        Ok(())
     }
 }

@@ -40,12 +40,12 @@ mod silences;
 mod survey;
 
 pub use bars::{Bars, lift_unneeded_bar, read_fences};
-pub use driver::{ended_by, perform};
+pub use driver::perform;
 pub use guards::ClusterGuards;
 pub use host_messages::{Description, HostAnswer, HostFailure, HostOrder, HostRequest};
 pub use inspect::{observed, readiness, readiness_time_limit, remembered};
 pub use memory::StageMemory;
-pub use outcome::{CallResult, not_applied, unknown};
+pub use outcome::{CallResult, ended_by, not_applied, unknown};
 pub use platform::{
     AttemptProgress, CallDeadline, Depth, GuardStore, Platform, RegionLeaders, STATEMENT_TIME_MAX,
     Task, inspection, pause,

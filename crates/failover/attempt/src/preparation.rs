@@ -32,8 +32,8 @@ const FROZEN_LOGIN_MAX: Duration = Duration::from_secs(8);
 /// A prepared session may have died unnoticed. A new login is then quicker than a longer wait.
 const ADOPTION_MAX: Duration = Duration::from_secs(1);
 
-/// Opens sessions at the servers that answer and keeps trying the writer, until shortly after it counts as
-/// lost.
+/// Opens sessions at the servers that answer and keeps trying the writer, until shortly after it
+/// counts as lost.
 pub async fn prepare<S: ServerSession>(
     agents: &S::Platform,
     op: &DatabaseOp,

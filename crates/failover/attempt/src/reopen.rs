@@ -8,6 +8,7 @@ use pointsman_promotion::{self as promotion, Notes, ReopenPlan, ReopenVerdict, R
 use pointsman_workflow::{Act, Outcome, Reopening};
 
 use crate::guards::ClusterGuards;
+use crate::outcome::reason;
 use crate::platform::{Depth, Platform, Task, pause};
 use crate::server::{ServerSession, WriterEntry};
 use crate::survey::Survey;
@@ -185,9 +186,4 @@ async fn check_guards<P: Platform>(task: Task<'_, P>, region: &str) -> Result<()
     }
 
     Ok(())
-}
-
-#[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn reason(outcome: Outcome) -> String {
-    outcome.kind_and_text().1.to_owned()
 }

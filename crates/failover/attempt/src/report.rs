@@ -1,36 +1,38 @@
 //! Collects what an attempt has done, and turns it into the outcome.
 
+mod finished;
+mod unfinished;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Timestamp, show_measured, show_span};
-use pointsman_promotion::{
-    AttemptPlan, Counted, How, Log, Notes, ReportedState, ServerId, Snapshot, WriteRole, lsn,
-};
+use pointsman_base::{Timestamp, show_measured};
+use pointsman_promotion::{AttemptPlan, Counted, How, ReportedState, ServerId, Snapshot, lsn};
 use pointsman_workflow::{
-    Act, DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, Owed, PROMOTION, Promoted,
-    PromotionRequest, RetryAdvice, STOPPED_BY_GUARD, Shut, TookOver,
+    DatabaseRole, LOST_AT_LEAST, LOST_TRANSACTIONS, Outcome, Promoted, PromotionRequest,
+    RetryAdvice, TookOver,
 };
 
 use super::server::ProvenFence;
-use crate::outcome::{CallResult, not_applied, unknown};
+use crate::outcome::not_applied;
 use crate::platform::{Platform, Task};
 
 pub(super) struct Report<'a, P: Platform> {
     task: Task<'a, P>,
+    /// See [`crate::ServerSession::unfence`].
     unfence: fn(&[String]) -> String,
     /// The servers whose applications this execution has shut out, with the roles.
     pub shut: BTreeMap<ServerId, Vec<String>>,
     /// Since when applications have been without a writer.
     since: Option<Timestamp>,
     /// The promotion was requested, and may happen even if this attempt ends.
-    pub requested: bool,
+    pub is_requested: bool,
     /// The request to a cloud provider that the attempt leaves.
     request: Option<PromotionRequest>,
     /// The server is no standby any more.
-    pub promoted: bool,
+    pub is_promoted: bool,
     /// What is known of a promotion by this execution.
-    pub fact: Option<Promoted>,
+    pub promotion: Option<Promoted>,
     /// The old writer, if it may have been shut down and starts only as a standby.
     pub retired: Option<ServerId>,
     /// How its shutdown went.
@@ -47,9 +49,11 @@ pub(super) struct Report<'a, P: Platform> {
     given_back: Option<Result<String, String>>,
     /// Why the candidate does not replicate after the role was given back.
     pub unreplicated: Option<String>,
+    /// How the new writer has shown that it commits.
     proof: Option<String>,
     pub remarks: Vec<String>,
     outputs: BTreeMap<String, String>,
+    /// The highest count of lost transactions at any server.
     lost: Option<u64>,
 }
 
@@ -60,10 +64,10 @@ impl<'a, P: Platform> Report<'a, P> {
             unfence,
             shut: BTreeMap::new(),
             since: None,
-            requested: false,
+            is_requested: false,
             request: None,
-            promoted: false,
-            fact: None,
+            is_promoted: false,
+            promotion: None,
             retired: None,
             retirement: None,
             demoted: None,
@@ -93,18 +97,19 @@ impl<'a, P: Platform> Report<'a, P> {
         self.outputs.insert(name.to_owned(), value.to_string());
     }
 
+    /// Whether a promotion or a demotion has happened, or may still happen.
+    pub fn may_have_moved_writer(&self) -> bool {
+        self.is_requested || self.promotion.is_some() || self.demoted.is_some()
+    }
+
     /// Notes a fence of an earlier attempt or stage.
     pub fn found_shut(&mut self, id: ServerId, state: Option<&ReportedState>) {
         self.since = state
             .and_then(|state| state.record.as_ref())
             .map(|record| record.since);
-        self.shut_out(
-            id,
-            state
-                .map(|state| state.shut_out.clone())
-                .unwrap_or_default(),
-            self.task.now().wall,
-        );
+
+        let roles = state.map(|state| state.shut_out.clone());
+        self.shut_out(id, roles.unwrap_or_default(), self.task.now().wall);
     }
 
     pub fn shut_out(&mut self, id: ServerId, roles: Vec<String>, since: Timestamp) {
@@ -118,13 +123,15 @@ impl<'a, P: Platform> Report<'a, P> {
         ProvenFence { proof, position }: ProvenFence,
         state: &ReportedState,
     ) {
-        let own = state
-            .record
-            .as_ref()
-            .filter(|record| record.is_fence() && record.is_of(&self.task.call.idempotency_key()));
-        self.since = self
-            .since
-            .map(|since| own.map_or(since, |record| record.since.min(since)));
+        // An earlier attempt of this stage may have begun the fence.
+        if let Some(since) = self.since
+            && let Some(record) = &state.record
+            && record.is_fence()
+            && record.is_of(&self.task.call.idempotency_key())
+        {
+            self.since = Some(since.min(record.since));
+        }
+
         self.remarks
             .push(format!("{} is fenced: {proof}", self.name(id)));
         self.output(position.0, &position.1);
@@ -159,7 +166,7 @@ impl<'a, P: Platform> Report<'a, P> {
     }
 
     pub fn leave_request(&mut self, request: Option<PromotionRequest>) {
-        self.requested = request.is_some();
+        self.is_requested = request.is_some();
         self.request = request;
     }
 
@@ -177,7 +184,7 @@ impl<'a, P: Platform> Report<'a, P> {
     }
 
     pub fn took_over(&mut self, cut: &TookOver) {
-        self.promoted = true;
+        self.is_promoted = true;
         if self.task.op.properties().has_lsn {
             self.output("promote_lsn", &lsn(cut.position));
         }
@@ -251,381 +258,24 @@ impl<'a, P: Platform> Report<'a, P> {
         }
     }
 
-    pub fn gave_back(&mut self, given_back: Result<(ServerId, Vec<String>), String>) {
-        self.given_back = Some(given_back.map(|(id, roles)| {
-            self.shut.clear();
-            match roles.as_slice() {
-                [] => format!(
-                    "{} accepts writes again, and is the writer as before",
-                    self.name(id)
-                ),
-                roles => format!(
-                    "{} can log in at {} again, which is the writer as before",
-                    roles.join(", "),
-                    self.name(id)
-                ),
+    /// Notes the server and the roles that can write again, or why the fence stays.
+    pub fn gave_back(&mut self, result: Result<(ServerId, Vec<String>), String>) {
+        let (id, roles) = match result {
+            Ok(writer) => writer,
+            Err(why) => {
+                self.given_back = Some(Err(why));
+                return;
             }
-        }));
-    }
+        };
 
-    /// The outcome of a plan whose steps are done.
-    pub fn finished(&mut self, plan: &AttemptPlan, snapshot: &Snapshot) -> CallResult<Outcome> {
-        let op = self.task.op;
-        let writer = if op.role == DatabaseRole::Writer {
-            plan.writer.and_then(|id| snapshot.state(id))
+        let name = self.name(id);
+        let description = if roles.is_empty() {
+            format!("{name} accepts writes again, and is the writer as before")
         } else {
-            None
+            let roles = roles.join(", ");
+            format!("{roles} can log in at {name} again, which is the writer as before")
         };
-        let mut text: Vec<String> = writer
-            .iter()
-            .map(|writer| self.headline(plan, writer))
-            .collect();
-        text.extend(self.proof.take());
-        text.extend(plan.remarks.iter().cloned());
-        text.append(&mut self.remarks);
-        text.extend(self.retirement.take());
-        let Some(writer) = writer else {
-            return match snapshot.absent().find(|(id, _)| plan.unfenced.contains(id)) {
-                Some((id, absence)) => {
-                    text.insert(0, format!("{}: {}", self.name(id), absence.why));
-                    Err(Outcome::Unreachable {
-                        reason: text.join("; "),
-                        shut: None,
-                    })
-                }
-                None if !plan.unfenced.is_empty() => Err(Outcome::Unreachable {
-                    reason: text.join("; "),
-                    shut: None,
-                }),
-                None => Ok(self.applied(&text, Vec::new())),
-            };
-        };
-
-        if plan.how == How::Handover {
-            text.push("nothing is lost".to_owned());
-        }
-        if let Some(loss) = &plan.loss {
-            text.push(loss.describe(op.unit(), &op.region, snapshot.at));
-            self.outputs.extend(loss.outputs(op.unit(), snapshot.at));
-        }
-
-        for id in &plan.unfenced {
-            let name = self.name(*id);
-            let region = &op.nodes[*id].region;
-            let absence = snapshot.absent().find(|(absent, _)| absent == id);
-            let why = absence.map_or("it did not answer", |(_, absence)| &absence.why);
-            if self.barred.get(region.as_str()) == Some(&true) {
-                self.output(STOPPED_BY_GUARD, region);
-                let is_stuck = absence.is_some_and(|(_, absence)| absence.stuck.is_some());
-                let fault = if is_stuck {
-                    "could not be fenced"
-                } else {
-                    "does not answer"
-                };
-                text.push(format!(
-                    "{name} {fault} ({why}), and its guard keeps it stopped"
-                ));
-            } else if op.cloud().is_some()
-                && snapshot
-                    .state(*id)
-                    .is_some_and(|it| it.role != WriteRole::Writer)
-            {
-                text.push(format!(
-                    "{name} accepts no writes, and its commits have yet to be counted"
-                ));
-            } else if op.provider().is_some() && absence.is_none() {
-                text.push(format!("the cluster in {name} has yet to be fenced"));
-            } else {
-                text.push(format!("{name} could not be fenced: {why}"));
-            }
-        }
-
-        let Notes {
-            took_over, lowered, ..
-        } = writer
-            .record
-            .clone()
-            .map(|record| record.notes)
-            .unwrap_or_default();
-        if lowered.is_some() {
-            text.push(format!(
-                "{} commits without a synchronous standby until one has caught up",
-                op.region
-            ));
-        }
-
-        let unfenced = plan
-            .unfenced
-            .iter()
-            .map(|id| op.nodes[*id].target.address.clone())
-            .collect();
-        let owed = Owed::left_by(
-            op,
-            &Promoted {
-                token: writer.promotion(),
-                unfenced,
-                took_over,
-                lowered,
-            },
-        );
-        Ok(self.applied(&text, owed))
-    }
-
-    fn headline(&mut self, plan: &AttemptPlan, writer: &ReportedState) -> String {
-        let region = &self.task.op.region;
-        let timeline = writer.timeline();
-        self.output("region", region);
-        self.output("timeline", &timeline);
-        self.outputs.extend(
-            writer
-                .promotion()
-                .map(|token| (PROMOTION.to_owned(), token.to_string())),
-        );
-        let how = match plan.how {
-            How::Earlier if self.task.call.act == Act::Apply => {
-                "was promoted by an earlier attempt"
-            }
-            How::Handover | How::Takeover | How::Earlier => "was promoted",
-            How::Unchanged => "was the writer already",
-        };
-
-        match &writer.log {
-            Log::Wal { .. } => format!("{region} {how}, on timeline {timeline}"),
-            Log::Gtids { executed, .. } => {
-                self.output("gtids", executed);
-                format!("{region} {how}, by move {timeline}")
-            }
-            Log::Offsets(_) => format!("{region} {how}, by move {timeline}"),
-        }
-    }
-
-    fn applied(&mut self, text: &[String], owed: Vec<pointsman_workflow::Owed>) -> Outcome {
-        Outcome::applied_owing(text.join("; "), std::mem::take(&mut self.outputs), owed)
-    }
-
-    /// Adds to an outcome what the execution has changed so far, and how to undo it.
-    pub fn unfinished(&self, mut outcome: Outcome) -> Outcome {
-        let op = self.task.op;
-        if let (Some(request), Outcome::NotApplied { shut, .. } | Outcome::Unknown { shut, .. }) =
-            (&self.request, &mut outcome)
-        {
-            let fence = self
-                .still_shut()
-                .unwrap_or_else(|| Shut::since(self.task.now().wall));
-            *shut = Some(Box::new(Shut {
-                request: Some(request.clone()),
-                ..fence
-            }));
-            return outcome;
-        }
-
-        if self.task.call.act == Act::Observe {
-            return match (outcome, self.fact.is_some()) {
-                (
-                    Outcome::NotApplied {
-                        reason,
-                        retry,
-                        effect,
-                        ..
-                    },
-                    true,
-                ) => Outcome::NotApplied {
-                    reason,
-                    retry,
-                    shut: self.still_shut().map(Box::new),
-                    effect,
-                },
-                (outcome, _) => outcome,
-            };
-        }
-
-        let outcome = match outcome {
-            Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }
-                if self.requested && !self.promoted && op.spanning_patroni().is_some() =>
-            {
-                unknown(format!("Patroni was asked for a switchover, and {reason}"))
-            }
-            other => other,
-        };
-
-        let still_barred = if self.promoted {
-            Vec::new()
-        } else {
-            self.barred.keys().collect()
-        };
-        let barred = still_barred.into_iter().map(|region| {
-            let cluster = &op.cluster;
-            let barred = format!("The server in {region} may not be the writer any more");
-            if self.requested || self.saw_writer {
-                barred
-            } else {
-                format!("{barred}; `pointsman guard {cluster} {region} --forget` allows it again")
-            }
-        });
-        let retired = if self.promoted { None } else { self.retired };
-        let retired = retired.map(|id| {
-            format!(
-                "{} was shut down for this move, and starts only as a standby: if no other server \
-                 was promoted, remove standby.signal from its data directory to start it as a \
-                 primary",
-                self.name(id)
-            )
-        });
-        let more: Vec<String> = self
-            .state(&outcome)
-            .into_iter()
-            .chain(retired)
-            .chain(self.unreplicated.clone())
-            .chain(barred)
-            .collect();
-        let shut = self.still_shut().map(Box::new);
-        let add = |reason: String| match more.as_slice() {
-            [] => reason,
-            more => format!(
-                "{}. {}",
-                reason.trim_end_matches(['.', ' ']),
-                more.join(". ")
-            ),
-        };
-
-        match outcome {
-            Outcome::NotApplied {
-                reason,
-                retry,
-                effect,
-                ..
-            } => Outcome::NotApplied {
-                reason: add(reason),
-                retry,
-                shut,
-                effect,
-            },
-            Outcome::Unreachable { reason, .. } => Outcome::Unreachable {
-                reason: add(reason),
-                shut,
-            },
-            Outcome::Unknown { reason, .. } => Outcome::Unknown {
-                reason: add(reason),
-                shut,
-            },
-            Outcome::Stale { reason } => Outcome::Stale {
-                reason: add(reason),
-            },
-            Outcome::Ask {
-                question, hazards, ..
-            } => {
-                let question = more
-                    .iter()
-                    .fold(question, |question, more| format!("{more}. {question}"));
-                Outcome::Ask {
-                    question,
-                    hazards,
-                    shut,
-                }
-            }
-            done @ Outcome::Applied { .. } => done,
-        }
-    }
-
-    /// The fence that the attempt leaves, or that it leaves none. `None` if that is not known.
-    fn still_shut(&self) -> Option<Shut> {
-        let nothing = Shut::since(self.since.unwrap_or_else(|| self.task.now().wall));
-        if self.promoted || self.fact.is_some() {
-            return self.fact.is_some().then(|| Shut {
-                promoted: self.fact.clone(),
-                ..nothing
-            });
-        }
-
-        let Some((id, roles)) = self.shut.first_key_value() else {
-            let lifted = self.saw_all || matches!(self.given_back, Some(Ok(_)));
-            return lifted.then_some(Shut { lifted, ..nothing });
-        };
-
-        let region = Some(self.task.op.nodes[*id].region.clone());
-        let way_back = if self.demoted.is_some() {
-            String::new()
-        } else {
-            (self.unfence)(roles)
-        };
-        Some(Shut {
-            region,
-            way_back,
-            ..nothing
-        })
-    }
-
-    /// Where applications can write, as far as this execution has changed that.
-    fn state(&self, outcome: &Outcome) -> Option<String> {
-        let op = self.task.op;
-        if self.promoted || self.fact.is_some() {
-            return Some(format!(
-                "{} is promoted; the next attempt does what is left",
-                op.region
-            ));
-        }
-
-        let span = self
-            .without_writer()
-            .map(|span| show_span(Duration::from_secs(span.as_secs())));
-        let span = span.map_or_else(String::new, |span| format!(" for {span}"));
-        if let Some(old) = self.demoted.map(|id| self.name(id)) {
-            return Some(format!(
-                "Applications are without a writer{span}: the demotion of {old} was requested. To \
-                 give the role back, cancel this execution, and run the workflow with `--from {} \
-                 --to {old}`",
-                op.region
-            ));
-        }
-
-        let kept = match &self.given_back {
-            Some(Ok(given_back)) => {
-                return Some(format!(
-                    "Applications were without a writer{span}: {given_back}"
-                ));
-            }
-            Some(Err(why)) => format!(" They were not let in again: {why}."),
-            None => String::new(),
-        };
-
-        if self.shut.is_empty() {
-            let is_untouched =
-                self.remarks.is_empty() && self.barred.is_empty() && op.owed.is_none();
-            let is_refused = matches!(
-                outcome,
-                Outcome::NotApplied {
-                    retry: RetryAdvice::Backoff | RetryAdvice::Never,
-                    ..
-                }
-            );
-            return (is_untouched && is_refused)
-                .then(|| "This attempt has fenced no server".to_owned());
-        }
-
-        let who = self.shut.iter().map(|(id, roles)| match roles.as_slice() {
-            [] => format!("nobody can write at {}", self.name(*id)),
-            roles => format!("{} cannot log in at {}", roles.join(", "), self.name(*id)),
-        });
-        let way_back = self.shut.iter().map(|(id, roles)| {
-            let node = &op.nodes[*id];
-            format!(
-                "on {} ({}): {};",
-                node.region,
-                node.target.address,
-                (self.unfence)(roles)
-            )
-        });
-        let who = who.collect::<Vec<_>>().join("; ");
-        let way_back = way_back.collect::<Vec<_>>().join(" ");
-        Some(match op.role {
-            DatabaseRole::Writer => format!(
-                "Applications are without a writer{span}: {who}.{kept} The next attempt continues \
-                 from here; to give the role back instead, {way_back}"
-            ),
-            _ => format!(
-                "The fence was begun, and the next attempt continues: {who}; to remove it instead, \
-                 {way_back}"
-            ),
-        })
+        self.shut.clear();
+        self.given_back = Some(Ok(description));
     }
 }

@@ -1,39 +1,24 @@
 //! Holds sessions at all servers of a database, and observes them into a [`Snapshot`].
 
 mod returned;
+mod slot;
 mod stuck;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use pointsman_base::{Failure, FailureClass, Mono};
+use pointsman_base::{Failure, FailureClass};
 use pointsman_promotion::{
-    self as promotion, Absence, Concern, Defect, ReportedState, ServerId, ServerProfile, Snapshot,
-    Stuck, WriteRole,
+    self as promotion, Absence, Concern, Defect, ReportedState, ServerId, Snapshot, Stuck,
 };
 use pointsman_workflow::RetryAdvice;
 
+use self::slot::Slot;
 use super::guards::ClusterGuards;
 use super::hosts::Hosts;
-use super::pulse::Pulse;
-use super::server::{NoAnswer, ServerSession};
+use super::server::ServerSession;
 use crate::outcome::{CallResult, not_applied};
 use crate::platform::{AttemptProgress, Depth, Platform, RegionLeaders, Task};
-use crate::preparation::take_prepared;
-
-/// A server counts as unreachable after this many tries, so that one lost packet decides nothing.
-const TRIES: u32 = 3;
-/// Time between two tries.
-const TRY_AGAIN_AFTER: Duration = Duration::from_millis(700);
-/// Time limit of all tries together, unless a quarter of the attempt's time is less.
-const PATIENCE_MAX: Duration = Duration::from_secs(9);
-/// Time limit of a single try at a server that clients should not wait for.
-const QUICK_TRY: Duration = Duration::from_secs(1);
-/// Time limit of the first try at a writer that has been absent for its `failover_after`.
-const LOST_WRITER_TRY: Duration = Duration::from_millis(1500);
-/// For this long, [`Depth::Changes`] relies on an inspection. It covers the wait for a guard.
-const INSPECTION_LASTS: Duration = Duration::from_secs(10);
 
 /// The sessions of one call, and what it has observed through them.
 pub struct Survey<'a, S: ServerSession> {
@@ -43,41 +28,10 @@ pub struct Survey<'a, S: ServerSession> {
     pub(crate) hosts: Hosts,
 }
 
-/// One configured server.
-struct Slot<S> {
-    session: Option<S>,
-    locked: bool,
-    /// Another server of its region holds Patroni's leader key.
-    passive: bool,
-    /// What it reported last.
-    seen: Result<ReportedState, Failure>,
-    pulse: Option<Pulse>,
-    /// It has refused the last login only because it is starting, or has no free connection.
-    may_open_soon: bool,
-    /// When a series of unanswered tries has ended, during which the attempt waited for a guard.
-    silent_until: Option<Mono>,
-    /// When it was last inspected for defects.
-    inspected_at: Option<Mono>,
-    /// Why it cannot commit, and where its log ended then.
-    stuck: Option<(Stuck, u64)>,
-}
-
 impl<'a, S: ServerSession> Survey<'a, S> {
     /// Opens a session at every server. Those for which `patient` holds get several tries.
     pub async fn open(task: Task<'a, S::Platform>, patient: impl Fn(ServerId) -> bool) -> Self {
-        let closed = |_| Slot {
-            session: None,
-            locked: false,
-            passive: false,
-            seen: Err(Failure::unmeasured("it was not asked")),
-            pulse: None,
-            may_open_soon: false,
-            silent_until: None,
-            inspected_at: None,
-            stuck: None,
-        };
-
-        let slots = task.op.nodes.iter().map(closed).collect();
+        let slots = task.op.nodes.iter().map(|_| Slot::closed()).collect();
         let mut survey = Self {
             task,
             slots,
@@ -125,6 +79,7 @@ impl<'a, S: ServerSession> Survey<'a, S> {
         self.reach(&vec![false; self.slots.len()], depth).await;
     }
 
+    /// Opens the missing sessions, and observes all servers. `patient` is indexed by server.
     async fn reach(&mut self, patient: &[bool], depth: Depth) {
         let task = self.task;
         let RegionLeaders {
@@ -151,7 +106,8 @@ impl<'a, S: ServerSession> Survey<'a, S> {
         )
         .await;
 
-        // Primaries once more, after all standbys.
+        // The primaries are read once more, after all standbys. A standby could otherwise seem to
+        // have commits that its busy primary lacks.
         let is_primary = |slot: &Slot<S>| slot.seen.as_ref().is_ok_and(ReportedState::is_primary);
         let primaries = self
             .slots
@@ -221,82 +177,73 @@ impl<'a, S: ServerSession> Survey<'a, S> {
 
     /// Whether the session at a server holds its lock.
     pub fn is_locked(&self, id: ServerId) -> bool {
-        self.slots[id].locked
+        let slot = &self.slots[id];
+        debug_assert!(
+            !slot.locked || slot.session.is_some(),
+            "a lock ends with its session"
+        );
+        slot.locked
     }
 
+    /// Builds the snapshot from what the servers have last reported.
     fn publish(&mut self) {
         let task = self.task;
-        let mut absent_regions = BTreeSet::new();
-        let by_region = task
-            .op
-            .patroni()
-            .is_some_and(|patroni| !patroni.spans_regions);
-        absent_regions.extend(
-            self.snapshot
-                .leaderless
-                .iter()
-                .map(|(id, _)| &task.op.nodes[*id].region),
-        );
-        let servers = self
-            .slots
-            .iter()
-            .zip(&task.op.nodes)
-            .map(|(slot, node)| match &slot.seen {
-                _ if slot.passive => promotion::Server::Passive,
-                Ok(state) => match slot.still_stuck() {
-                    Some(stuck) => promotion::Server::Absent(stuck.into()),
-                    None => promotion::Server::Answers(state.clone()),
-                },
-                // Such a region has one writer at most, however many of its servers do not answer.
-                Err(_) if by_region && !absent_regions.insert(&node.region) => {
-                    promotion::Server::Passive
-                }
-                Err(failure) => promotion::Server::Absent(match slot.still_stuck() {
-                    Some(stuck) => stuck.into(),
-                    // Commits that hang use up all connections, and no statement can repair that.
-                    None if slot.may_open_soon
-                        && failure.class == FailureClass::Denied
-                        && node.region != task.op.region =>
-                    {
-                        Absence {
-                            why: failure.description.clone(),
-                            ..Stuck::Crowded.into()
-                        }
-                    }
-                    None => absence(failure),
-                }),
-            });
-        self.snapshot.servers = servers.collect();
-        self.snapshot.late_positions = task
-            .agents
-            .memory()
-            .late_positions
-            .of(&task.call.idempotency_key());
+        let key = task.call.idempotency_key();
+
+        self.snapshot.servers = self.servers_for_rules();
+        self.snapshot.late_positions = task.agents.memory().late_positions.of(&key);
         self.snapshot.at = task.now().wall;
-        if self.snapshot.absent().next().is_none() {
-            return;
+
+        if self.snapshot.absent().next().is_some() {
+            self.compare_pulses();
         }
+    }
+
+    fn servers_for_rules(&self) -> Vec<promotion::Server> {
+        let op = self.task.op;
+
+        // A region with a Patroni cluster of its own has one writer at most, so it counts as absent
+        // only once, however many of its servers do not answer.
+        let has_patroni_per_region = op.patroni().is_some_and(|patroni| !patroni.spans_regions);
+        let leaderless = self.snapshot.leaderless.iter();
+        let mut absent_regions: BTreeSet<_> =
+            leaderless.map(|(id, _)| &op.nodes[*id].region).collect();
+
+        let mut servers = Vec::new();
+        for (slot, node) in self.slots.iter().zip(&op.nodes) {
+            let is_counted_already = !slot.passive
+                && slot.seen.is_err()
+                && has_patroni_per_region
+                && !absent_regions.insert(&node.region);
+
+            if slot.passive || is_counted_already {
+                servers.push(promotion::Server::Passive);
+            } else {
+                servers.push(server_for_rules(slot, node.region == op.region));
+            }
+        }
+        servers
+    }
+
+    /// Finds out whether messages still arrive at the standbys whose source is not among the servers
+    /// that answer. If they do, that source is alive.
+    fn compare_pulses(&mut self) {
+        let task = self.task;
 
         for (id, slot) in self.slots.iter().enumerate() {
-            let is_unseen = self
+            let is_source_unseen = self
                 .snapshot
                 .state(id)
                 .is_some_and(|state| self.snapshot.upstream(state).is_none());
-            if let (
-                promotion::Server::Answers(ReportedState {
-                    stream: Some(stream),
-                    ..
-                }),
-                Some(pulse),
-                true,
-            ) = (&mut self.snapshot.servers[id], slot.pulse, is_unseen)
+
+            if is_source_unseen
+                && let Some(pulse) = slot.pulse
+                && let promotion::Server::Answers(state) = &mut self.snapshot.servers[id]
+                && let Some(stream) = &mut state.stream
             {
-                task.agents.memory().pulses.compare(
-                    (task.call.idempotency_key(), id),
-                    pulse,
-                    task.mono(),
-                    stream,
-                );
+                let key = (task.call.idempotency_key(), id);
+                let pulses = &task.agents.memory().pulses;
+                pulses.compare(key, pulse, task.mono(), stream);
             }
         }
     }
@@ -341,186 +288,40 @@ impl<'a, S: ServerSession> Survey<'a, S> {
     }
 }
 
-impl<S: ServerSession> Slot<S> {
-    async fn open(
-        &mut self,
-        task: Task<'_, S::Platform>,
-        id: ServerId,
-        passive: bool,
-        patient: bool,
-    ) {
-        self.passive = passive;
-        if passive {
-            self.session = None;
-            self.locked = false;
-        }
-        if passive || self.session.is_some() || self.was_just_silent(task) {
-            return;
-        }
+/// How the rules get a server that is not passive. `is_target`: it is in the call's own region.
+fn server_for_rules<S: ServerSession>(slot: &Slot<S>, is_target: bool) -> promotion::Server {
+    if let Some(stuck) = slot.still_stuck() {
+        return promotion::Server::Absent(stuck.into());
+    }
+    let failure = match &slot.seen {
+        Ok(state) => return promotion::Server::Answers(state.clone()),
+        Err(failure) => failure,
+    };
 
-        let node = &task.op.nodes[id];
-        if let Some(session) = Box::pin(take_prepared::<S>(task, node)).await {
-            return self.session = Some(session);
-        }
-
-        let patience = (task.call.timeout / 4).min(PATIENCE_MAX);
-        let until = task.deadline.within(patience);
-        let budget = if patient { patience / TRIES } else { QUICK_TRY };
-
-        // The daemon's checks stand in for the earlier tries. The call cannot succeed without its
-        // own region, so more tries there delay no client.
-        let has_failed =
-            node.region != task.op.region && task.op.refusing.contains(&node.target.address);
-
-        // A triggered failover tries the lost writer again just before it bars its region, and from
-        // then on. A long try now would only make clients wait.
-        let is_first_try = patient && task.call.attempt == 1 && task.op.lost_writer.is_some();
-        let is_lost = has_failed && is_first_try && task.op.context.failover_after.is_some();
-        if is_lost && let Some(silence) = task.agents.memory().silences.of(node, task.mono()) {
-            return self.seen = Err(silence.failure);
-        }
-        let budget = if is_lost {
-            budget.min(LOST_WRITER_TRY)
-        } else {
-            budget
-        };
-
-        let is_silent = has_failed
-            || self
-                .seen
-                .as_ref()
-                .is_err_and(|failure| failure.class == FailureClass::Silent);
-        let budget = if is_silent {
-            budget
-        } else {
-            task.or_distant(budget).min(budget.max(task.share()))
-        };
-        for tries in 1.. {
-            let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
-                Ok(session) => return self.session = Some(session),
-                Err(error) => error,
-            };
-            let is_certain = match failure.class {
-                FailureClass::Denied | FailureClass::Malformed => true,
-                FailureClass::Refused | FailureClass::Silent => has_failed && tries == 1,
-                FailureClass::Unmeasured => false,
-            };
-            self.may_open_soon = soon;
-            let again = soon || (tries < TRIES && !is_certain);
-            if !patient || !again || until.sleep(TRY_AGAIN_AFTER).await.is_err() {
-                return self.seen = Err(failure);
-            }
-        }
+    // Commits that hang use up all connections, and no statement can repair that.
+    let has_no_free_connection = slot.may_open_soon && failure.class == FailureClass::Denied;
+    if has_no_free_connection && !is_target {
+        return promotion::Server::Absent(Absence {
+            why: failure.description.clone(),
+            ..Stuck::Crowded.into()
+        });
     }
 
-    /// Reads the server's state, and keeps the defects and the profile that were found before.
-    async fn read_state(&mut self, task: Task<'_, S::Platform>, id: ServerId) {
-        for is_last in [false, true] {
-            let Some(session) = &mut self.session else {
-                return;
-            };
-
-            // A server that hangs must not use up the attempt's time.
-            let within = task
-                .deadline
-                .within(task.share().min(task.or_distant(PATIENCE_MAX)));
-            match session
-                .read_state(Task {
-                    deadline: within,
-                    ..task
-                })
-                .await
-            {
-                Ok((mut state, pulse)) => {
-                    if let Ok(seen) = &mut self.seen {
-                        state.defects = std::mem::take(&mut seen.defects);
-                        state.profile = std::mem::take(&mut seen.profile);
-                    }
-                    self.seen = Ok(state);
-                    self.pulse = pulse;
-                    return;
-                }
-                Err(error) => {
-                    self.session = None;
-                    self.locked = false;
-                    self.inspected_at = None;
-                    self.seen = Err(error.failure);
-                }
-            }
-
-            // A session that was ended says nothing about the server.
-            if !is_last {
-                self.open(task, id, false, false).await;
-            }
-        }
-    }
-
-    async fn observe(&mut self, task: Task<'_, S::Platform>, id: ServerId, depth: Depth) {
-        let role_before = self.seen.as_ref().ok().map(|state| state.role);
-        self.read_state(task, id).await;
-
-        let has_same_role = self.seen.as_ref().ok().map(|state| state.role) == role_before;
-        let is_recent = |at| task.mono().since(at) < INSPECTION_LASTS;
-        if depth == Depth::Changes && has_same_role && self.inspected_at.is_some_and(is_recent) {
-            return;
-        }
-
-        // Some queries of an inspection would hang with the commits.
-        let inspects = depth > Depth::State && self.still_stuck().is_none();
-        let (Some(session), Ok(state), true) = (&mut self.session, &mut self.seen, inspects) else {
-            return;
-        };
-
-        let failed = |error: NoAnswer| {
-            let what = format!(
-                "{} cannot be inspected: {}",
-                task.op.name_of(&task.op.nodes[id]),
-                error.failure.description
-            );
-            vec![Defect::new(
-                if state.role == WriteRole::Fenced {
-                    Concern::Fence
-                } else {
-                    Concern::Access
-                },
-                what,
-            )]
-        };
-
-        let inspected = async {
-            Ok((
-                session
-                    .inspect(task, state, depth.max(Depth::Defects))
-                    .await?,
-                session.profile(task).await?,
-            ))
-        };
-        let inspected = inspected.await;
-        self.inspected_at = inspected.is_ok().then(|| task.mono());
-        (state.defects, state.profile) =
-            inspected.unwrap_or_else(|error| (failed(error), ServerProfile::default()));
-    }
+    promotion::Server::Absent(absence(failure))
 }
 
 /// Gives each replica a defect that the cloud service would not promote.
 async fn test_replicas<P: Platform>(task: Task<'_, P>, snapshot: &mut Snapshot) {
-    let each = snapshot
-        .servers
-        .iter_mut()
-        .enumerate()
-        .map(|(id, server)| async move {
-            if let promotion::Server::Answers(state) = server
-                && !state.is_primary()
-            {
-                state.defects.extend(
-                    P::test_cloud(task, id)
-                        .await
-                        .err()
-                        .map(|what| Defect::new(Concern::Promotion, what)),
-                );
-            }
-        });
-    join_all(each).await;
+    let servers = snapshot.servers.iter_mut().enumerate();
+    let tests = servers.map(|(id, server)| async move {
+        if let promotion::Server::Answers(state) = server
+            && !state.is_primary()
+            && let Err(what) = P::test_cloud(task, id).await
+        {
+            state.defects.push(Defect::new(Concern::Promotion, what));
+        }
+    });
+    join_all(tests).await;
 }
 
 fn absence(failure: &Failure) -> Absence {

@@ -50,11 +50,30 @@ impl<S: ServerSession> Attempt<'_, S> {
         self.survey.find_returned().await
     }
 
+    /// Bars the region of a server that no guard is known to stop.
+    pub(super) async fn bar_without_waiting(&mut self, id: ServerId) -> CallResult<()> {
+        let task = self.task;
+        let guards = ClusterGuards::new(task.agents, &task.op.cluster);
+        let region = task.op.nodes[id].region.as_str();
+
+        if guards.bar(region, &self.key).await? {
+            self.report.barred(region, false);
+        }
+        S::bar(task, region).await
+    }
+
+    /// Bars the region of a server, and waits until its guards have stopped the server. If a guard
+    /// reports a change first, no bar is written; see [`Barring::take_refusal`].
     pub(super) async fn stop_by_guard(&mut self, id: ServerId) -> CallResult<()> {
         let task = self.task;
         let guards = ClusterGuards::new(task.agents, &task.op.cluster);
         let region = task.op.nodes[id].region.as_str();
         let seen = std::mem::take(&mut self.barring.seen);
+
+        debug_assert!(
+            self.has_acted,
+            "an attempt that may have written a bar must never yield"
+        );
 
         // The bar may take effect even if this future is dropped.
         let was_barred = self.report.has_barred(region);

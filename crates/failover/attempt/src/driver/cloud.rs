@@ -5,8 +5,8 @@ use std::time::Duration;
 use pointsman_promotion::{self as promotion, AttemptVerdict, RequestTerms, ServerId, Step};
 use pointsman_workflow::{Outcome, RequestState, RetryAdvice, TookOver};
 
-use super::{Attempt, ended_by};
-use crate::outcome::{CallResult, not_applied, unknown};
+use super::Attempt;
+use crate::outcome::{CallResult, ended_by, not_applied, unknown};
 use crate::platform::{AttemptProgress, Platform};
 use crate::server::ServerSession;
 use crate::survey::Survey;
@@ -17,7 +17,7 @@ const OBSERVE_EVERY: Duration = Duration::from_millis(500);
 const CHECK_TIME_MAX: Duration = Duration::from_secs(60);
 
 impl<S: ServerSession> Attempt<'_, S> {
-    /// Ends the attempt.
+    /// Ends the attempt, so that the daemon journals the request before the next attempt sends it.
     pub(super) async fn announce(
         &mut self,
         id: ServerId,
@@ -32,7 +32,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         ))
     }
 
-    /// Ends the attempt.
+    /// Asks the provider for the promotion, and ends the attempt. Checks then follow the progress.
     pub(super) async fn send_request(
         &mut self,
         id: ServerId,
@@ -118,10 +118,12 @@ impl<S: ServerSession> Attempt<'_, S> {
         }
     }
 
+    /// Whether an operator has resolved the stage, so that nobody awaits this call.
     fn is_resolved(&self) -> bool {
         self.task.agents.is_withdrawn()
     }
 
+    /// Performs the steps that the state of the provider's promotion allows now.
     async fn complete_request(&mut self) -> CallResult<Outcome> {
         while !self.is_resolved() {
             let plan = match self.assess() {
@@ -129,7 +131,8 @@ impl<S: ServerSession> Attempt<'_, S> {
                 verdict => return Err(ended_by(verdict)),
             };
             for step in &plan.steps {
-                match (self.perform(&plan, step).await, step) {
+                // The promotion cannot be withdrawn, so a fence that fails must not stop the rest.
+                match (self.perform_step(&plan, step).await, step) {
                     (Err(Outcome::NotApplied { reason, .. }), Step::Fence { .. }) => {
                         self.task.agents.note(AttemptProgress::CannotFence(&reason));
                     }

@@ -12,10 +12,7 @@ impl<S: ServerSession> Attempt<'_, S> {
     /// Whether this attempt has changed nothing, and has found no change by an earlier one.
     fn is_before_first_step(&self) -> bool {
         let report = &self.report;
-        let has_found_change = report.requested
-            || report.fact.is_some()
-            || report.demoted.is_some()
-            || !report.shut.is_empty();
+        let has_found_change = report.may_have_moved_writer() || !report.shut.is_empty();
         self.task.call.act == Act::Apply && !self.has_acted && !has_found_change
     }
 

@@ -27,9 +27,10 @@ impl<S: ServerSession> Attempt<'_, S> {
             ProviderChange::Promote(_) | ProviderChange::Force => {
                 let session = self.survey.locked(id).await?;
                 let cut = session
-                    .promote_by(task, &seen, id, change, &mut self.report.requested)
+                    .promote_by(task, &seen, id, change, &mut self.report.is_requested)
                     .await?;
-                self.promoted(plan, cut);
+                self.note_promotion(plan, cut);
+
                 let how = if *change == ProviderChange::Force {
                     "without"
                 } else {
@@ -42,13 +43,11 @@ impl<S: ServerSession> Attempt<'_, S> {
             ProviderChange::SwitchOver(_) => {
                 // The request may take effect even if this future is dropped.
                 self.report.demoted = Some(id);
-                S::Platform::request_change(task, &seen, id, change)
-                    .await
-                    .inspect_err(|outcome| {
-                        self.report
-                            .demoted
-                            .take_if(|_| matches!(outcome, Outcome::NotApplied { .. }));
-                    })?;
+                let result = S::Platform::request_change(task, &seen, id, change).await;
+                if matches!(result, Err(Outcome::NotApplied { .. })) {
+                    self.report.demoted = None;
+                }
+                result?;
 
                 // The server is about to stop answering, and will not return as the primary that it
                 // was.
@@ -63,6 +62,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         Ok(())
     }
 
+    /// Adds to the report that an earlier attempt has asked the provider to demote the writer.
     pub(super) fn note_earlier_demotion(&mut self) {
         if let Some((id, since)) = demoted(self.survey.snapshot(), &self.request())
             && self.promotes()
@@ -72,6 +72,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         }
     }
 
+    /// Declares a server as a replica of the writer, if it is not declared so already.
     pub(super) async fn repoint(&mut self, id: ServerId, writer: ServerId) {
         if let Some(change) = repointing(self.survey.snapshot(), id, writer) {
             let result =
@@ -98,24 +99,24 @@ impl<S: ServerSession> Attempt<'_, S> {
         });
     }
 
+    /// Pauses once while the provider works. Open sessions would delay its restart of the servers.
     pub(super) async fn await_provider(&mut self, why: String) -> CallResult<()> {
         self.survey.close();
-        if self
-            .task
-            .before_promotion()
-            .sleep(OBSERVE_EVERY)
-            .await
-            .is_ok()
-            || std::mem::take(&mut self.patient)
-        {
-            self.survey.retry(Depth::State).await;
-            return Ok(());
+
+        let until = self.task.before_promotion();
+        if until.sleep(OBSERVE_EVERY).await.is_err() {
+            if !self.patient {
+                return Err(match self.task.call.act {
+                    Act::Observe => unknown(why),
+                    Act::Apply => not_applied(why, RetryAdvice::Backoff),
+                });
+            }
+
+            // The rules are asked once more, and may now decide without the provider.
+            self.patient = false;
         }
 
-        Err(if self.task.call.act == Act::Observe {
-            unknown(why)
-        } else {
-            not_applied(why, RetryAdvice::Backoff)
-        })
+        self.survey.retry(Depth::State).await;
+        Ok(())
     }
 }

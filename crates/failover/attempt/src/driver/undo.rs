@@ -7,7 +7,7 @@ use pointsman_promotion::{self as promotion, Notes, ServerId};
 use pointsman_workflow::Outcome;
 
 use super::{Attempt, SETTLES_WITHIN, UNDO_TIMED_OUT};
-use crate::outcome::CallResult;
+use crate::outcome::{CallResult, reason};
 use crate::platform::{AttemptProgress, Depth, Platform, Task, pause};
 use crate::server::{ServerSession, WriterEntry};
 
@@ -22,6 +22,11 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
         &mut self,
         task: Task<'a, S::Platform>,
     ) -> Result<(ServerId, Vec<String>), String> {
+        debug_assert!(
+            !self.report.is_requested,
+            "a promotion that may take effect would give two writers"
+        );
+
         // The deadline may have interrupted a statement or a transaction, so the sessions cannot be
         // used any more.
         let was_interrupted = self.task.deadline.over();
@@ -35,29 +40,29 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             self.resume(task, id, was_interrupted).await?;
         }
 
-        promotion::give_back(self.survey.snapshot(), &self.request())?;
-        let servers: Vec<ServerId> = self
-            .survey
-            .snapshot()
-            .reachable()
-            .map(|(id, _)| id)
-            .collect();
+        // Taking a lock ends the session of another attempt, so the rules are asked before that too.
+        let snapshot = self.survey.snapshot();
+        promotion::give_back(snapshot, &self.request())?;
+
+        let servers: Vec<ServerId> = snapshot.reachable().map(|(id, _)| id).collect();
         let has_held_all_locks = servers.iter().all(|id| self.survey.is_locked(*id));
         self.lock_all(task, &servers, was_interrupted).await?;
-        if task.call.attempt > 1 || servers.len() > 2 || !has_held_all_locks {
-            task.deadline
-                .sleep(SETTLES_WITHIN / 2)
-                .await
-                .map_err(|Late| UNDO_TIMED_OUT)?;
+
+        // Another attempt may have requested a promotion that does not show yet.
+        let may_have_rival = task.call.attempt > 1 || servers.len() > 2 || !has_held_all_locks;
+        if may_have_rival {
+            let settled = task.deadline.sleep(SETTLES_WITHIN / 2).await;
+            settled.map_err(|Late| UNDO_TIMED_OUT)?;
         }
 
-        self.survey
-            .refresh(if task.op.is_managed() {
-                Depth::Defects
-            } else {
-                Depth::State
-            })
-            .await;
+        // Only an inspection shows what Patroni or a provider is about to do.
+        let depth = if task.op.is_managed() {
+            Depth::Defects
+        } else {
+            Depth::State
+        };
+        self.survey.refresh(depth).await;
+
         let id = promotion::give_back(self.survey.snapshot(), &self.request())?;
         if !servers.iter().all(|id| self.survey.is_locked(*id)) {
             return Err("a session has ended meanwhile".to_owned());
@@ -68,13 +73,9 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             owed: None,
             notes: Notes::default(),
         };
-        let roles = self
-            .survey
-            .session(id)
-            .map_err(reason)?
-            .admit(task, &entry)
-            .await
-            .map_err(reason)?;
+        let session = self.survey.session(id).map_err(reason)?;
+        let roles = session.admit(task, &entry).await.map_err(reason)?;
+
         self.report.unreplicated = self.resume_replication(task).await.err().map(reason);
         Ok((id, roles))
     }
@@ -121,6 +122,8 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             .filter(|it| *it != id)
             .collect();
         promotion::may_resume(self.survey.snapshot(), &self.request(), id)?;
+
+        // Check again once no other attempt can act, and its last promotion would show.
         self.lock_all(task, &others, was_interrupted).await?;
         task.deadline
             .sleep(SETTLES_WITHIN)
@@ -147,6 +150,8 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
         Ok(())
     }
 
+    /// Locks these servers. After an interruption, the attempt's own closed sessions may hold the
+    /// locks for a moment longer.
     async fn lock_all(
         &mut self,
         task: Task<'a, S::Platform>,
@@ -166,9 +171,4 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
 
         Ok(())
     }
-}
-
-#[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn reason(outcome: Outcome) -> String {
-    outcome.kind_and_text().1.to_owned()
 }

@@ -8,7 +8,8 @@ use pointsman_base::FailureClass;
 use pointsman_cluster::LogMark;
 use pointsman_promotion::{LatePosition, ServerId, WriteRole};
 
-use super::{QUICK_TRY, Slot, Survey};
+use super::Survey;
+use super::slot::{QUICK_TRY, Slot};
 use crate::platform::{Platform, Task};
 use crate::server::{NoAnswer, ServerSession};
 use crate::silences::login_time;
@@ -115,6 +116,7 @@ async fn look_out<P: Platform>(task: Task<'_, P>, id: ServerId, has_accepted: &m
     *has_accepted = true;
 }
 
+/// Keeps trying a barred server, and records the positions that it reaches as a writer.
 async fn watch_log<S: ServerSession>(task: Task<'_, S::Platform>, id: ServerId) -> Infallible {
     loop {
         if let Ok(mut session) = S::open(task, &task.op.nodes[id], task.or_distant(QUICK_TRY)).await
@@ -150,10 +152,6 @@ impl<S: ServerSession> Slot<S> {
     pub(super) fn was_just_silent(&mut self, task: Task<'_, S::Platform>) -> bool {
         let until = self.silent_until.take();
         until.is_some_and(|until| task.mono().since(until) < WATCH_EVERY)
-    }
-
-    fn failure_class(&self) -> Option<FailureClass> {
-        self.seen.as_ref().err().map(|failure| failure.class)
     }
 
     async fn has_returned(&mut self, task: Task<'_, S::Platform>, id: ServerId) -> bool {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use pointsman_promotion::{ServerId, Stuck, WriteRole};
 use pointsman_workflow::{Act, DatabaseRole, WriterHealth};
 
-use super::{Slot, Survey};
+use super::Survey;
+use super::slot::Slot;
 use crate::platform::{Platform, STATEMENT_TIME_MAX, Task};
 use crate::server::ServerSession;
 
@@ -20,13 +21,10 @@ impl<S: ServerSession> Survey<'_, S> {
     /// later, when nobody wants it any more, so none is sent to them.
     pub(crate) async fn find_hanging_writers(&mut self) {
         let task = self.task;
-        for (id, slot) in self
-            .slots
-            .iter_mut()
-            .enumerate()
-            .filter(|(id, _)| may_leave(task, *id))
-        {
-            slot.stuck = slot.watch_commits(task, id).await;
+        for (id, slot) in self.slots.iter_mut().enumerate() {
+            if may_leave_unfenced(task, id) {
+                slot.stuck = slot.watch_commits(task, id).await;
+            }
         }
     }
 
@@ -37,18 +35,20 @@ impl<S: ServerSession> Survey<'_, S> {
         let Some(session) = slot.session.as_mut() else {
             return false;
         };
-        if !may_leave(task, id) {
+        if !may_leave_unfenced(task, id) {
             return false;
         }
 
-        (has_failed_heartbeat(task)
-            || session
-                .disk_fails(Task {
-                    deadline: task.deadline.within(CONFIRMATION),
-                    ..task
-                })
-                .await)
-            && slot.stuck.replace((Stuck::DiskFails, 0)).is_none()
+        let deadline = task.deadline.within(CONFIRMATION);
+        let does_disk_fail =
+            has_failed_heartbeat(task) || session.disk_fails(Task { deadline, ..task }).await;
+        if !does_disk_fail {
+            return false;
+        }
+
+        let is_new = slot.stuck.is_none();
+        slot.stuck = Some((Stuck::DiskFails, 0));
+        is_new
     }
 }
 
@@ -56,12 +56,17 @@ fn has_failed_heartbeat<P: Platform>(task: Task<'_, P>) -> bool {
     task.op.writer_health == Some(WriterHealth::CannotCommit)
 }
 
-/// An obligation keeps trying, and a Patroni that spans the regions needs no fence.
-fn may_leave<P: Platform>(Task { call, op, .. }: Task<'_, P>, id: ServerId) -> bool {
-    call.act == Act::Apply
-        && op.owed.is_none()
-        && op.spanning_patroni().is_none()
-        && (op.role == DatabaseRole::Reader) == (op.nodes[id].region == op.region)
+/// Whether the call would fence a server, and can continue without that fence. An obligation keeps
+/// trying instead, and a Patroni that spans the regions needs no fence.
+fn may_leave_unfenced<P: Platform>(Task { call, op, .. }: Task<'_, P>, id: ServerId) -> bool {
+    let is_in_own_region = op.nodes[id].region == op.region;
+    let would_fence = if op.role == DatabaseRole::Reader {
+        is_in_own_region
+    } else {
+        !is_in_own_region
+    };
+
+    would_fence && call.act == Act::Apply && op.owed.is_none() && op.spanning_patroni().is_none()
 }
 
 impl<S: ServerSession> Slot<S> {
@@ -80,19 +85,27 @@ impl<S: ServerSession> Slot<S> {
         id: ServerId,
     ) -> Option<(Stuck, u64)> {
         let position = self.writer_position()?;
-        let watched = task.after(if has_failed_heartbeat(task) {
+        let span = if has_failed_heartbeat(task) {
             CONFIRMATION
         } else {
             STATEMENT_TIME_MAX
-        });
+        };
+        let watch = task.after(span);
+
         loop {
-            let stuck = self.session.as_mut()?.waiting_commit(task).await.ok()??;
-            if watched.over() {
+            let session = self.session.as_mut()?;
+            let Ok(Some(stuck)) = session.waiting_commit(task).await else {
+                return None;
+            };
+            if watch.over() {
                 return Some((stuck, position));
             }
+
             task.deadline.sleep(WATCH_EVERY).await.ok()?;
             self.read_state(task, id).await;
-            self.writer_position().filter(|now| *now == position)?;
+            if self.writer_position() != Some(position) {
+                return None;
+            }
         }
     }
 
@@ -100,9 +113,9 @@ impl<S: ServerSession> Slot<S> {
     /// counts as stuck.
     pub(super) fn still_stuck(&self) -> Option<Stuck> {
         let (stuck, position) = self.stuck?;
-        (stuck == Stuck::DiskFails
-            || self.seen.is_err()
-            || self.writer_position() == Some(position))
-        .then_some(stuck)
+        let has_recovered = stuck != Stuck::DiskFails
+            && self.seen.is_ok()
+            && self.writer_position() != Some(position);
+        if has_recovered { None } else { Some(stuck) }
     }
 }
