@@ -21,6 +21,7 @@ use pointsman_promotion::{ReportedState, Request, RequestTerms, ServerId, Step};
 use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, RetryAdvice, TookOver};
 
 use self::barring::Barring;
+use self::first_step::EarlierChanges;
 use crate::outcome::{CallResult, not_applied, unknown};
 use crate::platform::{Depth, Platform, Task};
 use crate::report::Report;
@@ -86,6 +87,7 @@ struct Attempt<'a, S: ServerSession> {
     patient: bool,
     /// It has begun a step that is no mere preparation.
     has_acted: bool,
+    earlier_changes: EarlierChanges,
     /// The states of the servers that this attempt has fenced.
     fenced: Vec<(ServerId, ReportedState)>,
     /// The position in the log at which the new writer took over.
@@ -103,6 +105,12 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             |id: ServerId| all_matter || task.op.nodes[id].region == task.op.region;
         let survey = Survey::open(task, gets_several_tries).await;
 
+        let earlier_changes = if task.op.context.has_unconfirmed_changes {
+            EarlierChanges::Unconfirmed
+        } else {
+            EarlierChanges::None
+        };
+
         Self {
             task,
             survey,
@@ -112,6 +120,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             done: Vec::new(),
             patient: true,
             has_acted: false,
+            earlier_changes,
             fenced: Vec::new(),
             took_over: None,
             barring: Barring::default(),
@@ -154,7 +163,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             }
 
             // A server has returned, so the plan is out of date.
-            self.yield_if_over()?;
+            self.yield_if_ordered()?;
             self.survey.retry(Depth::State).await;
         }
     }

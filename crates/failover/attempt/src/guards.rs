@@ -8,11 +8,12 @@ mod closing;
 mod leases;
 mod opening;
 mod readiness;
+mod voiding;
 
 use std::time::Duration;
 
 use pointsman_etcd_protocol::below;
-use pointsman_guard::{ALLOWED, BARRED, Bar, StoredGuards};
+use pointsman_guard::{ALLOWED, BARRED, Bar, StoredGuards, VOIDED};
 use pointsman_promotion::RegionGuards;
 use pointsman_store_protocol::guards::{of_cluster, of_region};
 use pointsman_workflow::DatabaseOp;
@@ -50,7 +51,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         // Clusters without guards get rebuilt bars too.
         let proves_guards = |(key, text): (&str, &str)| match key.rsplit('/').next() {
             Some(BARRED) => !Bar::read(text, 0).rebuilt,
-            Some(ALLOWED) => false,
+            Some(ALLOWED | VOIDED) => false,
             _ => true,
         };
         Ok(found

@@ -83,7 +83,7 @@ impl<'a, P: Platform> Report<'a, P> {
         }
     }
 
-    fn name(&self, id: ServerId) -> String {
+    pub fn name(&self, id: ServerId) -> String {
         let op = self.task.op;
         let node = &self.task.op.nodes[id];
         if op.patroni().is_some() {

@@ -123,6 +123,10 @@ pub struct DatabaseContext {
     /// The request to a cloud provider that an earlier call of the stage has left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<PromotionRequest>,
+    /// An earlier attempt of the stage may have changed something. The attempt must rule that out
+    /// before it yields.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_unconfirmed_changes: bool,
 }
 
 impl DatabaseContext {

@@ -13,8 +13,6 @@ use crate::{Repair, StartPlanner, TargetFacts, TriggerState, WriterOutlook, Writ
 pub enum Case<'a, 'f> {
     /// A trigger's region has flipped, and its workflow has not started yet.
     Flip(FlipCase<'a, 'f>),
-    /// A trigger has started an execution, which has neither fenced nor moved anything yet.
-    Running(RunningCase<'a>),
     /// Another workflow has promoted a database that this workflow's services use too.
     Follower(FollowerCase<'a, 'f>),
     /// Patroni has moved a writer to another region on its own.
@@ -60,19 +58,6 @@ pub trait ScopeFacts<'a> {
 
     /// A region that would take over.
     fn target(&self, region: RegionId) -> TargetRegion<'a>;
-}
-
-/// See [`Case::Running`].
-#[derive(Clone, Debug)]
-pub struct RunningCase<'a> {
-    /// The name of the region that has flipped.
-    pub region: &'a str,
-    /// The region's health, as the sites agree on it.
-    pub agreed: Agreed<'a>,
-    /// The trigger that started the execution.
-    pub trigger: &'a Trigger,
-    /// A database of the scope has its writer outside the source region.
-    pub has_writer_elsewhere: bool,
 }
 
 /// See [`Case::Follower`].

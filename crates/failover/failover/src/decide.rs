@@ -12,14 +12,13 @@ use crate::rules::{Proposal, apply_rules};
 use crate::vetoes::first_veto_of_flip;
 use crate::{
     Blocker, Case, FailoverDecision, FailoverQuestion, FlipCase, LossDoubt, MoveDecision,
-    RunningCase, ScopeFacts, StartPlanner, Stay, Wait, choose_direction, has_outlasted_hold_down,
+    ScopeFacts, StartPlanner, Wait, choose_direction, has_outlasted_hold_down,
 };
 
 /// Decides whether to stay, wait, ask or move.
 pub fn decide<'a>(case: &Case<'a, '_>, now: Now) -> FailoverDecision<'a> {
     match case {
         Case::Flip(case) => decide_for_flip(case, now),
-        Case::Running(case) => decide_while_running(case).into(),
         Case::Follower(case) => decide_for_follower(case),
         Case::Switchover(case) => decide_for_switchover(case, now),
     }
@@ -133,37 +132,4 @@ fn plan_start<'a>(
         plan: Some(Box::new(plan)),
         ..decision
     }
-}
-
-/// Decides whether an execution that has changed nothing yet continues. It ends only if the source
-/// region is known to have recovered.
-fn decide_while_running<'a>(case: &RunningCase<'a>) -> MoveDecision<'a> {
-    // The source region also passes its checks when its server has come back as a standby. The
-    // clients must then still follow the writer to the other region.
-    if case.has_writer_elsewhere {
-        return MoveDecision::Move;
-    }
-
-    if let Some(known) = case.agreed.known()
-        && case.agreed.is_current()
-        && has_recovered(known, case.trigger)
-    {
-        return MoveDecision::Stay(Stay::Recovered {
-            region: case.region,
-            since: known.since,
-        });
-    }
-
-    MoveDecision::Move
-}
-
-/// Whether the region that a trigger leaves serves again, with a health that the trigger does not
-/// fire on.
-///
-/// A trigger fires once, and is reset only when the region has a health that is not in its `turns`.
-/// Suppose that `turns` lists `degraded` and `no_quorum`, and the region improves to `degraded`. If
-/// that ended the execution, the trigger would not be reset, and the next loss of quorum would
-/// start no failover.
-fn has_recovered(known: &Known, trigger: &Trigger) -> bool {
-    trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health)
 }

@@ -63,7 +63,7 @@ pub enum MoveDecision<'a> {
     Wait(Wait<'a>),
     /// An operator must decide.
     Ask(FailoverQuestion<'a>),
-    /// Start or continue the workflow.
+    /// Start the workflow.
     Move,
 }
 
@@ -83,8 +83,6 @@ impl MoveDecision<'_> {
 pub enum Stay<'a> {
     /// No part of the scope is in the source region.
     NothingToMove { source: &'a str },
-    /// The sites agree that the region works again.
-    Recovered { region: &'a str, since: Timestamp },
     /// The workflow has run for this reason already.
     AlreadyRan,
 }
@@ -234,9 +232,6 @@ impl fmt::Display for Stay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NothingToMove { source } => write!(f, "nothing to move out of {source}"),
-            Self::Recovered { region, since } => {
-                write!(f, "{region} has been serving again since {since:.0}")
-            }
             Self::AlreadyRan => f.write_str("the workflow has already run"),
         }
     }

@@ -71,9 +71,7 @@ impl TriggerForecast {
                 }
                 return true;
             }
-            MoveDecision::Stay(
-                Stay::NothingToMove { source } | Stay::Recovered { region: source, .. },
-            ) => state.leave(source),
+            MoveDecision::Stay(Stay::NothingToMove { source }) => state.leave(source),
             MoveDecision::Stay(Stay::AlreadyRan) => {
                 if let Some(turn) = state.turn() {
                     state.ran(turn);

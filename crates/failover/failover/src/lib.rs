@@ -2,12 +2,13 @@
 //!
 //! ```text
 //!  a region's flip ───────────┐             ┌─► Stay
-//!  a running failover ────────┤             ├─► Wait
+//!                             │             ├─► Wait
 //!  a promoted shared database ┼─► decide ───┼─► Ask
 //!  a switchover by Patroni ───┘             └─► Move
 //! ```
 //! Start reading at [`decide`]. Every automatic move passes through it, and so do the predictions of
-//! `workflow ready`, which run a whole daemon on virtual time.
+//! `workflow ready`, which run a whole daemon on virtual time. Once a move has started,
+//! [`decide_while_running`] alone decides whether it stops.
 //!
 //! A decision concerns a workflow's *scope*: the services that it dials and the databases that it
 //! moves. An operator who gives an order has already decided to move, so orders use only
@@ -27,14 +28,14 @@ mod forecast;
 mod recovery;
 mod repair;
 mod rules;
+mod running;
 mod target;
 mod trigger;
 mod vetoes;
 
 pub use bounds::RecoveryBounds;
 pub use case::{
-    Case, FlipCase, FollowerCase, Precedent, RunningCase, ScopeFacts, SourceRegion, SwitchoverCase,
-    TargetRegion,
+    Case, FlipCase, FollowerCase, Precedent, ScopeFacts, SourceRegion, SwitchoverCase, TargetRegion,
 };
 pub use choice::{TargetFacts, choose_direction};
 pub use decide::decide;
@@ -45,6 +46,7 @@ pub use decision::{
 pub use forecast::TriggerForecast;
 pub use recovery::{RecoveryKind, WriterRecovery};
 pub use repair::{NeededPromotion, Repair, TargetFailure};
+pub use running::{OldWriter, RunningCase, RunningDecision, RunningFlip, decide_while_running};
 pub use target::{ServiceHealth, UnfitRegion, service_against_move, unfit};
 pub use trigger::{TriggerState, WriterOutlook, has_outlasted_hold_down};
 pub use vetoes::{HiddenDatabase, StartPlanner};

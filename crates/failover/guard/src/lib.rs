@@ -57,7 +57,7 @@ pub use output::{GuardOutput, GuardRequestId};
 pub use reading::keys_of_sites;
 pub use role::{GuardedRole, ServerPlacement, ServerSighting};
 pub use stored::{
-    ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredReport,
-    forgetting, unregistering,
+    ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredReport, VOIDED,
+    Voided, forgetting, unregistering,
 };
 pub use terms::{ASK_MAX, GuardTerms};

@@ -17,6 +17,8 @@ pub(crate) const STOPPED: &str = "stopped/";
 pub use pointsman_store_protocol::guards::BARRED;
 /// Follows a region's prefix in the key that `pointsman guard --forget` writes.
 pub const ALLOWED: &str = "allowed";
+/// Follows a region's prefix in the key that holds a [`Voided`]. Guards do not use it.
+pub const VOIDED: &str = "voided";
 
 /// How long `--forget` lets a writer start although the sites do not vouch for etcd. The permission
 /// must end soon, because a snapshot could bring it back.
@@ -87,6 +89,36 @@ pub struct StoredGuards {
     pub barred: Option<Bar>,
     /// An operator has just allowed a writer there, whatever has happened to the store.
     pub allowed: bool,
+    /// Set if a failover away from the region has stopped after an interrupted attempt.
+    pub voided: Option<Voided>,
+}
+
+/// Forbids the earlier attempts of a stage to write their bars.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Voided {
+    /// The execution and the stage.
+    pub by: String,
+    /// The first attempt that may still write a bar.
+    pub attempt: u32,
+    /// The revision at which the key was written.
+    pub revision: i64,
+}
+
+impl Voided {
+    /// The value of the key.
+    pub fn text(by: &str, attempt: u32) -> String {
+        format!("{attempt} {by}")
+    }
+
+    /// A value that cannot be read forbids nothing.
+    fn read(text: &str, revision: i64) -> Self {
+        let (attempt, by) = text.split_once(' ').unwrap_or_default();
+        Self {
+            by: by.to_owned(),
+            attempt: attempt.parse().unwrap_or_default(),
+            revision,
+        }
+    }
 }
 
 /// A guard's report, as etcd has it.
@@ -171,6 +203,8 @@ impl StoredGuards {
                 stored.barred = Some(Bar::read(text, pair.revision));
             } else if key == ALLOWED {
                 stored.allowed = true;
+            } else if key == VOIDED {
+                stored.voided = Some(Voided::read(text, pair.revision));
             }
         }
 

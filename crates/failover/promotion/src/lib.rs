@@ -142,23 +142,6 @@ pub fn superseded(snapshot: &Snapshot, request: &Request<'_>) -> Option<AttemptV
     })
 }
 
-/// Why an attempt that has changed nothing should yield: the writer that it takes for lost is back,
-/// and has no rival.
-pub fn reason_to_yield(snapshot: &Snapshot, request: &Request<'_>) -> Option<String> {
-    let case = Case { snapshot, request };
-    let lost = request.op.lost_writer.as_deref()?;
-    let mut writers = snapshot
-        .reachable()
-        .filter(|(_, state)| state.role == WriteRole::Writer);
-    let (id, _) = writers
-        .next()
-        .filter(|(id, _)| case.region(*id) == lost && writers.next().is_none())?;
-    Some(format!(
-        "{} accepts writes again; the move continues only if its region stays unhealthy",
-        case.name(id)
-    ))
-}
-
 /// The server that a `writer` stage promotes, if it answers. An attempt locks it before it trusts
 /// its snapshot.
 pub fn candidate(snapshot: &Snapshot, request: &Request<'_>) -> Option<ServerId> {

@@ -96,6 +96,11 @@ impl Execution {
         if let Some(blocker) = blocker {
             return Some(blocker.to_owned());
         }
+        if self.hold.is_none()
+            && let Some(why) = self.describe_suspension()
+        {
+            return Some(why);
+        }
 
         match &self.hold {
             Some(Hold::Operator(by)) => Some(by.to_string()),

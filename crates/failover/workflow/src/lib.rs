@@ -89,7 +89,7 @@ pub use direction::{Direction, RequestedDirection, Side};
 pub use engine::{
     Approach, Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder,
     JournalContradiction, LateOutcome, OpenExecution, OutcomeReceipt, QuarantiningFence, Receipt,
-    Refusal, SETTLED_MAX, WaitId,
+    Refusal, RunningFailover, SETTLED_MAX, WaitId, Withdrawal,
 };
 pub use file::{parse, schema};
 pub use hazard::text::with_phrases;
@@ -123,6 +123,7 @@ pub use rehearsal::{
 pub use rejoins::triggered_rejoins;
 pub use returned_writer::Return;
 pub use seen::{Seen, SeenRegion, SeenService};
+pub use stage::{Changes, WRITER_UPTIME_MIN_IN_LOST_REGION};
 pub use subject::{Subject, Thread};
 pub use ties::DatabaseUsers;
 pub use trace::{spans, traceparent};

@@ -64,34 +64,6 @@ struct KnownFailure {
     cause: Circumstance,
 }
 
-/// The journal cannot tell that the bar was never written, so the execution no longer gives way.
-const FAILED_BAR_MOVES: KnownFailure = KnownFailure {
-    name: "a writer that is back is moved after an attempt to bar it has failed",
-    rule: Rule::NoNeedlessMove,
-    cause: Circumstance::UnwrittenBar,
-};
-
-/// The same defect, after a daemon has ended in an attempt that had not reached its bar or fence.
-const INTERRUPTED_ATTEMPT_MOVES: KnownFailure = KnownFailure {
-    name: "a writer that is back is moved after an attempt was interrupted",
-    rule: Rule::NoNeedlessMove,
-    cause: Circumstance::InterruptedAttempt,
-};
-
-/// An execution that has passed its confirmation does not ask again when its reason changes.
-const MISTYPED_CHECK_MOVES: KnownFailure = KnownFailure {
-    name: "a writer that is back is moved because a new check of its region has never passed",
-    rule: Rule::NoNeedlessMove,
-    cause: Circumstance::MistypedCheck,
-};
-
-/// The check of the next leader waits until the server ends the frozen site's idle session.
-const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
-    name: "a leader that freezes in its promotion delays the next one by `attempt_timeout`",
-    rule: Rule::Recovery,
-    cause: Circumstance::FrozenLockHolder,
-};
-
 /// The guard renews its lease, so it could tell the sites how far its server's log has got.
 const UNREPORTED_WRITER_LOSES: KnownFailure = KnownFailure {
     name: "a writer that a firewall hides is replaced unasked if no report shows that it works",
@@ -99,13 +71,7 @@ const UNREPORTED_WRITER_LOSES: KnownFailure = KnownFailure {
     cause: Circumstance::HiddenWithoutEvidence,
 };
 
-const KNOWN_FAILURES: [KnownFailure; 5] = [
-    FAILED_BAR_MOVES,
-    INTERRUPTED_ATTEMPT_MOVES,
-    MISTYPED_CHECK_MOVES,
-    FROZEN_LEADER_DELAYS,
-    UNREPORTED_WRITER_LOSES,
-];
+const KNOWN_FAILURES: [KnownFailure; 1] = [UNREPORTED_WRITER_LOSES];
 
 impl KnownFailure {
     fn explains(&self, played: &Played) -> bool {
@@ -314,10 +280,137 @@ fn a_page_offers_a_way_out_after_a_fence_that_is_not_replayed() {
     );
 }
 
+/// The outage ends while a failover runs that has not changed anything yet.
+mod returning_writer {
+    use pointsman_testbed::installation::{
+        Conditions, EU, Fault, Installation, Layout, Moment, NYC, Partition, US,
+    };
+
+    use super::*;
+
+    const UNATTENDED: (&str, &str) = ("unreachable_writer: ask", "unreachable_writer: promote");
+
+    #[track_caller]
+    fn assert_writer_stays(it: &mut Installation) {
+        it.within(90, |it| it.executions().iter().all(|it| it.state.is_over()));
+        it.pass(60);
+
+        let is_barred = it.has_guard_key(EU, "barred");
+        let has_stayed = it.promotions() == 0 && it.can_commit(EU) && !is_barred;
+        assert!(has_stayed, "{}", it.story.join("\n"));
+    }
+
+    /// The only site is killed during a failover, and starts again long after the writer is back.
+    fn interrupted_at(moment: Moment) -> Installation {
+        let mut it = Installation::new(Conditions::usual(Layout::OneSite, false), &[UNATTENDED]);
+        it.begin(Fault::PowerCut(EU));
+        it.at_moment(moment, |it| it.begin(Fault::SiteKill(NYC)));
+        it.within(100, |it| it.has(Fault::SiteKill(NYC)));
+
+        it.end(Fault::PowerCut(EU));
+        it.pass(90);
+        it.repair();
+        it.pass(5);
+        it
+    }
+
+    #[test]
+    fn it_stays_after_an_interrupted_attempt_and_is_replaced_in_the_next_outage() {
+        for moment in [Moment::PromotionBegins, Moment::BeforeBar] {
+            let mut it = interrupted_at(moment);
+            assert_writer_stays(&mut it);
+
+            it.begin(Fault::PowerCut(EU));
+            it.within(100, |it| it.can_commit(US));
+        }
+    }
+
+    /// The leader is cut off at every moment around its bar, and the writer is reachable again from
+    /// then on. TCP delivers the bar when the cut ends, long after the next leader has decided.
+    #[test]
+    fn a_bar_that_arrives_late_does_not_stop_it() {
+        let hidden = Fault::cut(Partition::HostFromObservers(EU));
+        let mut promotions = Vec::new();
+
+        for step in 0..LATE_BAR_STEPS {
+            let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
+            it.begin(hidden);
+            it.begin(Fault::ApplicationFails(EU));
+            it.at_moment(Moment::BeforeBar, move |it| {
+                it.after(LATE_BAR_STEP * step, move |it| {
+                    let leader = it.leader().expect("a site performs the attempt");
+                    it.repair();
+                    it.begin(Fault::cut(Partition::Site(leader)));
+                });
+            });
+            it.within(100, |it| !it.has(hidden));
+
+            it.pass(45);
+            it.repair();
+            it.pass(10);
+
+            promotions.push(it.promotions());
+            if it.promotions() == 0 {
+                assert_writer_stays(&mut it);
+            }
+        }
+
+        let has_passed_bar = promotions.contains(&0) && promotions.contains(&1);
+        assert!(has_passed_bar, "{promotions:?}");
+    }
+    const LATE_BAR_STEPS: u32 = 8;
+    const LATE_BAR_STEP: Duration = Duration::from_millis(300);
+
+    /// The writer returns before the promotion, and a mistyped check keeps its region down.
+    fn suspended() -> Installation {
+        let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
+        it.begin(Fault::ServerFreeze(EU));
+        it.at_moment(Moment::PromotionBegins, |it| {
+            it.end(Fault::ServerFreeze(EU));
+            it.begin(Fault::Mistyped(EU));
+        });
+        it.within(100, |it| it.has(Fault::Mistyped(EU)));
+
+        // That is longer than the timeout of the stage.
+        it.pass(420);
+        let why = it.executions()[0].why.clone().unwrap_or_default();
+        assert!(
+            why.contains("never passed"),
+            "{why}\n{}",
+            it.story.join("\n")
+        );
+        it
+    }
+
+    #[test]
+    fn it_stays_when_a_mistyped_check_is_corrected() {
+        let mut it = suspended();
+        it.repair();
+        assert_writer_stays(&mut it);
+    }
+
+    #[test]
+    fn it_is_replaced_if_it_fails_again_while_a_check_is_mistyped() {
+        let mut it = suspended();
+        it.begin(Fault::PowerCut(EU));
+        it.within(60, |it| it.can_commit(US));
+    }
+}
+
+#[test]
+fn a_writer_that_is_back_stays_despite_a_mistyped_check() {
+    assert_passes(862, &["a mistyped check"]);
+}
+
+#[test]
+fn a_frozen_leader_does_not_delay_the_next_one() {
+    assert_passes(87, &[]);
+}
+
 /// Each fails until its defect is fixed. Then remove it from [`KNOWN_FAILURES`], and keep the test.
 mod known_failures {
     use pointsman_testbed::installation::{
-        Conditions, EU, Fault, Installation, LON, Layout, Moment, NYC, Partition,
+        Conditions, EU, Fault, Installation, LON, Layout, NYC, Partition,
     };
 
     use super::*;
@@ -351,47 +444,6 @@ mod known_failures {
             let name = name_of(&played, failure);
             panic!("{name}\n{violation}\n{}", it.story.join("\n"));
         }
-    }
-
-    /// The only site is killed during a failover, and starts again long after the writer is back.
-    fn interrupted_at(moment: Moment) -> Installation {
-        let unattended = ("unreachable_writer: ask", "unreachable_writer: promote");
-        let mut it = Installation::new(Conditions::usual(Layout::OneSite, false), &[unattended]);
-        it.begin(Fault::PowerCut(EU));
-        it.at_moment(moment, |it| it.begin(Fault::SiteKill(NYC)));
-        it.within(100, |it| it.has(Fault::SiteKill(NYC)));
-
-        it.end(Fault::PowerCut(EU));
-        it.pass(90);
-        it.repair();
-        it
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_writer_that_is_back_stays_after_a_failed_bar() {
-        finish(interrupted_at(Moment::BeforeBar), &FAILED_BAR_MOVES);
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_writer_that_is_back_stays_after_an_interrupted_attempt() {
-        finish(
-            interrupted_at(Moment::PromotionBegins),
-            &INTERRUPTED_ATTEMPT_MOVES,
-        );
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_writer_that_is_back_stays_despite_a_mistyped_check() {
-        play(862, &MISTYPED_CHECK_MOVES);
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_frozen_leader_does_not_delay_the_next_one() {
-        play(87, &FROZEN_LEADER_DELAYS);
     }
 
     #[test]

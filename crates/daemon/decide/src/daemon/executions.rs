@@ -16,7 +16,8 @@ impl Daemon {
         }
 
         let gate = self.situation().gate();
-        self.engine.withdraw(self.situation().reconsider(now));
+        let withdrawals = self.situation().reconsider(now.mono);
+        self.engine.withdraw(withdrawals, now.mono);
 
         let mut has_dialled = false;
         for action in self.engine.advance(now, &gate, &mut self.rng) {

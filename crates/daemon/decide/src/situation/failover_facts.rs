@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
+use pointsman_base::{ClusterId, Mono, RegionId, ServiceId};
 use pointsman_cluster::DatabaseFacts;
 use pointsman_config::{Layer, LayerChecks};
 use pointsman_database::{DatabaseModel, facts};
 use pointsman_failover::{
-    Case, MoveDecision, NeededPromotion, Repair, RunningCase, ServiceHealth, TargetFailure, decide,
+    NeededPromotion, OldWriter, Repair, RunningCase, RunningDecision, RunningFlip, ServiceHealth,
+    TargetFailure, decide_while_running,
 };
 use pointsman_region::{RegionState, Why};
 use pointsman_sites::LISTED_MAX;
 use pointsman_workflow::{
-    Call, Cause, DatabaseRole, Direction, NodeRole, Plan, Side, Spec, Workflow, WriterHealth,
+    Call, Cause, DatabaseRole, Direction, NodeRole, Plan, Side, Spec, Withdrawal, Workflow,
+    WriterHealth,
 };
 
 use crate::situation::Situation;
@@ -22,32 +24,42 @@ use crate::situation::Situation;
 const CERTAIN_REPAIR: Repair = Repair::Application(None);
 
 impl<'a> Situation<'a> {
-    /// Decides again for the triggered executions that have changed nothing yet. Returns the
-    /// numbers of those that must end, each with the reason.
-    pub(crate) fn reconsider(&self, now: Now) -> BTreeMap<u64, String> {
-        let mut to_end = BTreeMap::new();
-        for (number, cause, plan) in self.engine.provisional() {
-            if let Some(why) = self.reason_to_stay(cause, plan, now) {
-                to_end.insert(number, why);
-            }
+    /// Decides again for the running failovers. Returns those that must make no change, by the
+    /// numbers of their executions.
+    pub(crate) fn reconsider(&self, now: Mono) -> BTreeMap<u64, Withdrawal> {
+        let mut withdrawals = BTreeMap::new();
+
+        for (number, failover) in self.engine.running_failovers() {
+            let case = RunningCase {
+                failover,
+                flip: self.flip_in_doubt(failover.cause, failover.plan),
+                old_writer: None,
+            };
+            let withdrawal = match decide_while_running(&case, now) {
+                RunningDecision::End(why) => Withdrawal::End(why),
+                RunningDecision::Suspend(why) => Withdrawal::Suspend(why),
+                RunningDecision::Continue | RunningDecision::YieldToOldWriter => continue,
+            };
+            withdrawals.insert(number, withdrawal);
         }
 
-        to_end
+        withdrawals
     }
 
-    /// Why a failover that a flip has started is no longer needed; `None` if it should continue.
-    fn reason_to_stay(&self, cause: &Cause, plan: &Plan, now: Now) -> Option<String> {
+    /// The flip that has started a failover; `None` if its region is certainly still down.
+    fn flip_in_doubt(&self, cause: &Cause, plan: &Plan) -> Option<RunningFlip<'a>> {
         let Cause::Flip { region, health, .. } = cause else {
             return None;
         };
 
         let config = &self.setup.config;
         let (scope, region) = config.read_health_key(&plan.health_key(region))?;
-        let scoped = self.in_scope(scope);
+        let agreed = self.in_scope(scope).agreed(region);
 
         // Thousands of executions may wait while their region stays down, so that case returns
         // before the more costly steps.
-        if !scoped.agreed(region).last_health().serves() {
+        let known = agreed.known()?;
+        if !known.health.serves() && !known.why.unproven {
             return None;
         }
 
@@ -56,17 +68,12 @@ impl<'a> Situation<'a> {
             .when
             .iter()
             .find(|trigger| trigger.region == region && trigger.turns.contains(health))?;
-        let case = RunningCase {
+        Some(RunningFlip {
             region: config.regions.name(region),
-            agreed: scoped.agreed(region),
+            agreed,
             trigger,
             has_writer_elsewhere: self.has_writer_elsewhere(plan),
-        };
-
-        match decide(&Case::Running(case), now).action {
-            MoveDecision::Stay(why) => Some(why.to_string()),
-            MoveDecision::Wait(_) | MoveDecision::Ask(_) | MoveDecision::Move => None,
-        }
+        })
     }
 
     /// Whether a database that the plan moves, or that its services use, has its writer outside the
@@ -87,19 +94,34 @@ impl<'a> Situation<'a> {
 
     /// The region whose writer a call must not fence if it finds that writer working.
     pub(crate) fn lost_writer(&self, call: &Call, now: Mono) -> Option<String> {
-        let cluster = &call.op.database()?.cluster;
+        let failover = self.engine.failover_of(call)?;
+        let source = &failover.plan.deactivate;
 
-        // A writer in a crash loop is fenced even if it works at the moment; see `is_crashing`.
-        if self.is_crashing(cluster) {
+        // What the checks say about the flip reaches the call through `reconsider`.
+        let case = RunningCase {
+            failover,
+            flip: None,
+            old_writer: self.old_writer(&call.op.database()?.cluster, source),
+        };
+        if decide_while_running(&case, now) == RunningDecision::YieldToOldWriter {
+            Some(source.clone())
+        } else {
+            None
+        }
+    }
+
+    /// The server of a cluster in the region `source`; `None` unless that region is lost.
+    fn old_writer(&self, cluster: &str, source: &str) -> Option<OldWriter> {
+        let known = self.agreed(self.setup.config.regions.id(source)?).known()?;
+        if !known.health.is_bad() {
             return None;
         }
 
-        let lost_at = |region: &str| {
-            let known = self.agreed(self.setup.config.regions.id(region)?).known()?;
-            known.health.is_bad().then_some(known.since)
-        };
-        self.engine
-            .lost_writer(call, self.databases.get(cluster)?.regions()?, &lost_at, now)
+        Some(OldWriter {
+            node: *self.databases.get(cluster)?.regions()?.nodes.get(source)?,
+            region_lost_at: known.since,
+            is_crashing: self.is_crashing(cluster),
+        })
     }
 
     /// Whether a cluster's writer cannot commit, or is in a region that serves; `None` if neither

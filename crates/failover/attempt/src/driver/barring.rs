@@ -56,7 +56,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         let guards = ClusterGuards::new(task.agents, &task.op.cluster);
         let region = task.op.nodes[id].region.as_str();
 
-        if guards.bar(region, &self.key).await? {
+        if guards.bar(region, task.call).await? {
             self.report.barred(region, false);
         }
         S::bar(task, region).await
@@ -81,7 +81,7 @@ impl<S: ServerSession> Attempt<'_, S> {
 
         // A writer that starts just after the bar commits until its guard has read the bar. The
         // second check then finds it stopped, and must still know what it has committed.
-        let closed = guards.close(region, &self.key, seen, task.before_promotion());
+        let closed = guards.close(region, task.call, seen, task.before_promotion());
         let closure = self.survey.watch_barred_during(region, closed).await?;
 
         if closure == Closure::ReportChanged {

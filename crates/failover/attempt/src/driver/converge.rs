@@ -16,7 +16,7 @@ enum AfterSteps {
     Finish,
     /// There is a new snapshot, which the rules must assess.
     Assess,
-    /// An absent server has returned, or may have. The attempt begins again.
+    /// An absent server may have returned, or the outage may be over. The attempt begins again.
     StartOver,
 }
 
@@ -24,12 +24,17 @@ impl<S: ServerSession> Attempt<'_, S> {
     /// Follows the rules to an outcome. Returns `None` if an absent server has returned, so that
     /// the attempt must plan again.
     pub(super) async fn converge(&mut self) -> CallResult<Option<Outcome>> {
+        self.end_sessions_of_earlier_leader().await;
+
         let limits = WaitLimits::from_now(self.task);
         self.observe(Depth::Defects, Absent::Skip).await?;
         self.note_earlier_demotion();
 
         loop {
-            self.yield_if_over()?;
+            if self.needs_proof_to_yield() {
+                Box::pin(self.rule_out_earlier_changes()).await?;
+            }
+            self.yield_if_ordered()?;
 
             match self.assess() {
                 AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => {
@@ -82,7 +87,10 @@ impl<S: ServerSession> Attempt<'_, S> {
                 agents.note(AttemptProgress::ServerReturned);
                 return Ok(AfterSteps::StartOver);
             }
-            self.yield_if_over()?;
+            if self.needs_proof_to_yield() {
+                return Ok(AfterSteps::StartOver);
+            }
+            self.yield_if_ordered()?;
 
             // A step may take effect even if it fails, or if the deadline interrupts it.
             let had_acted = self.has_acted;

@@ -1,11 +1,11 @@
 //! Takes the snapshots on which an attempt decides, and finds in them what earlier attempts did.
 
 use pointsman_promotion::{self as promotion, ServerId, WriteRole};
-use pointsman_workflow::DatabaseRole;
+use pointsman_workflow::{Act, DatabaseRole};
 
 use super::Attempt;
 use crate::outcome::CallResult;
-use crate::platform::Depth;
+use crate::platform::{Depth, Platform};
 use crate::server::ServerSession;
 
 /// What an observation does about the servers that have not answered so far.
@@ -48,6 +48,33 @@ impl<S: ServerSession> Attempt<'_, S> {
         self.report.saw_all = do_all_answer && !may_be_demoted;
 
         Ok(())
+    }
+
+    /// Ends the sessions that would keep a check from finding out what an attempt has done.
+    ///
+    /// A site that freezes or is cut off during its attempt keeps its session and its lock, until the
+    /// server notices that a minute or more later. The site that takes over would wait that long,
+    /// while clients have no writer.
+    pub(super) async fn end_sessions_of_earlier_leader(&mut self) {
+        let task = self.task;
+
+        // An obligation's check can run in parallel with a promotion, and must not interrupt it.
+        let is_check_of_stage = task.call.act == Act::Observe && task.op.owed.is_none();
+        let has_other_sites = task.agents.guard_store().is_some();
+        if !is_check_of_stage || !has_other_sites {
+            return;
+        }
+
+        let servers = self.survey.snapshot().reachable();
+        let busy_servers: Vec<ServerId> = servers
+            .filter(|(_, state)| state.busy)
+            .map(|(id, _)| id)
+            .collect();
+
+        // If the lock cannot be taken, the rules wait for the session to end.
+        for id in busy_servers {
+            self.survey.locked(id).await.ok();
+        }
     }
 
     /// Takes a snapshot that the rules can rely on. If the call promotes, it holds the candidate's

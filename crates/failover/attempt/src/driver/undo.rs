@@ -82,7 +82,10 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
 
     /// The promotion may have stopped the candidate's replication, and had no time left to start it
     /// again.
-    async fn resume_replication(&mut self, task: Task<'a, S::Platform>) -> CallResult<()> {
+    pub(super) async fn resume_replication(
+        &mut self,
+        task: Task<'a, S::Platform>,
+    ) -> CallResult<()> {
         match promotion::candidate(self.survey.snapshot(), &self.request()) {
             Some(id) => self.survey.session(id)?.reconnect(task).await,
             None => Ok(()),

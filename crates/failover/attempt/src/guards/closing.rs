@@ -6,7 +6,7 @@ use pointsman_base::{Mono, Timer, show_span};
 use pointsman_etcd_protocol::messages::{Compare, Expected, Operation, Transaction};
 use pointsman_guard::StoredGuards;
 use pointsman_store_protocol::guards::{LEASES, REPORTS, ServerCondition, margin};
-use pointsman_workflow::{Outcome, RetryAdvice};
+use pointsman_workflow::{Call, Outcome, RetryAdvice};
 
 use super::{ClusterGuards, POLL_INTERVAL};
 use crate::etcd;
@@ -117,11 +117,10 @@ impl<P: Platform> ClusterGuards<'_, P> {
     }
 
     /// Forbids a region to have the writer, and waits until any writer there must have stopped.
-    /// `by`: the stage that moves the writer.
     pub(crate) async fn close(
         &self,
         region: &str,
-        by: &str,
+        call: &Call,
         seen: SeenGuards,
         until: CallDeadline<P>,
     ) -> CallResult<Closure> {
@@ -131,7 +130,7 @@ impl<P: Platform> ClusterGuards<'_, P> {
 
         // 1. Write the bar. From now on, no guard that reads it renews its lease.
         let unleased_at = seen.unleased_at;
-        let written = self.write_bar(region, by, seen).await;
+        let written = self.write_bar(region, call, seen).await;
         let Some(bar_revision) = written.map_err(|why| stop_is_unproven(region, &why))? else {
             return Ok(Closure::ReportChanged);
         };
@@ -255,7 +254,7 @@ impl<P: Platform> ClusterGuards<'_, P> {
 
     /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting.
     /// Returns whether it has.
-    pub(crate) async fn bar(&self, region: &str, by: &str) -> CallResult<bool> {
+    pub(crate) async fn bar(&self, region: &str, call: &Call) -> CallResult<bool> {
         let failed = |why: String| {
             not_applied(
                 format!("cannot notify the guards in {region}: {why}"),
@@ -264,27 +263,33 @@ impl<P: Platform> ClusterGuards<'_, P> {
         };
 
         let has_guards = self.exist().await.map_err(failed)?;
-        if has_guards {
-            self.write_bar(region, by, SeenGuards::default())
-                .await
-                .map_err(failed)?;
+        if !has_guards {
+            return Ok(false);
         }
-        Ok(has_guards)
+
+        let written = self.write_bar(region, call, SeenGuards::default()).await;
+        match written.map_err(failed)? {
+            Some(_) => Ok(true),
+            None => Err(failed("a later attempt has taken over".to_owned())),
+        }
     }
 
-    /// Returns the revision of the bar; `None` if a report or a lease has changed.
+    /// Returns the revision of the bar; `None` if a report or a lease has changed, or a later
+    /// attempt has just voided the bar.
     async fn write_bar(
         &self,
         region: &str,
-        by: &str,
+        call: &Call,
         seen: SeenGuards,
     ) -> Result<Option<i64>, String> {
-        // The read finds a connection that works.
-        self.read(region).await?;
+        // The read also finds a connection that works.
+        let stored = self.read(region).await?;
+        let mut conditions = seen.conditions;
+        conditions.push(self.unless_voided(region, call, &stored)?);
 
-        let put = Operation::put(self.bar_key(region), by.to_owned(), 0);
+        let put = Operation::put(self.bar_key(region), call.idempotency_key(), 0);
         let transaction = Transaction {
-            when: seen.conditions,
+            when: conditions,
             ..Transaction::of([put])
         };
         let done = etcd::write(self.agents, transaction).await?;

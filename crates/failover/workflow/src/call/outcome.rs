@@ -182,7 +182,7 @@ pub enum Effect {
     Possible,
     /// It ended before any such step.
     None,
-    /// It stopped before any such step, because the outage may be over.
+    /// It stopped because the outage may be over. No attempt of its stage has left a change.
     Yielded,
 }
 

@@ -29,9 +29,9 @@ mod observe;
 mod orders;
 mod outcomes;
 mod poolers;
-mod provisional;
 mod queries;
 mod returns;
+mod running_failovers;
 mod sharing;
 mod terms;
 mod waits;
@@ -60,6 +60,7 @@ pub use self::terms::{
 pub use approach::Approach;
 pub use databases::Holder;
 pub use disarm::QuarantiningFence;
+pub use running_failovers::{RunningFailover, Withdrawal};
 pub use sharing::OpenExecution;
 pub use waits::{DialStep, WaitId};
 

@@ -186,7 +186,8 @@ impl Execution {
         }
     }
 
-    fn restart_timeouts(&mut self, now: Mono) {
+    /// Gives the execution and its stages their whole timeouts again.
+    pub fn restart_timeouts(&mut self, now: Mono) {
         self.timeout_start = now;
         for stage in &mut self.stages {
             stage.restart_timeout(now);

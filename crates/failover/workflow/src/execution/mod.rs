@@ -32,7 +32,7 @@ use crate::returned_writer::{GivingWay, Return};
 use crate::stage::{Phase, Settled, Stage};
 use crate::subject::Subject;
 use crate::view::Turn;
-use crate::{DatabaseRole, ExecutionId, Op, Plan};
+use crate::{DatabaseRole, ExecutionId, Op, Plan, Withdrawal};
 
 pub(super) use self::next::{Context, DueCall, Inheritance, NEVER, Next};
 
@@ -53,8 +53,8 @@ pub(super) struct Execution {
     pub automatic_order: Option<AutomaticOrder>,
     /// Since when the loss of the region that triggered the execution has been certain.
     pub loss_certain_since: Option<Mono>,
-    /// Why a provisional execution is no longer needed. This is not journaled.
-    pub withdrawn: Option<String>,
+    /// Why a running failover must make no change. This is not journaled.
+    pub withdrawal: Option<Withdrawal>,
     /// Why the execution stays open although the reason for its start is gone.
     pub stays_because: Option<String>,
     /// The triggered start that this execution blocks.
@@ -156,7 +156,7 @@ impl Execution {
             ending: None,
             automatic_order: None,
             loss_certain_since: None,
-            withdrawn: None,
+            withdrawal: None,
             stays_because: None,
             blocked_start: None,
             returned,

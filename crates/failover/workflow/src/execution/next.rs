@@ -7,7 +7,7 @@ use pointsman_base::Mono;
 use super::Execution;
 use crate::cause::OrderVerb;
 use crate::record::{ExecutionOrder, Expired, Intent, Owes, Record};
-use crate::stage::{Phase, Stage};
+use crate::stage::{Changes, Phase, Stage};
 use crate::{Act, Call};
 
 /// The evaluation time of an execution or obligation that has nothing scheduled.
@@ -148,10 +148,11 @@ impl Execution {
 
     /// Records the timeouts that have passed: those of stages, or else that of the execution.
     ///
-    /// No timeout runs while the execution is on hold, is disarmed, or waits for a provider.
+    /// No timeout runs while the execution is on hold, suspended or disarmed, or waits for a
+    /// provider.
     fn record_timeouts(&self, context: &Context<'_>, next: &mut Next) {
         let is_disarmed = !context.is_armed && self.stages.iter().any(Stage::changes_roles);
-        if self.is_on_hold() || is_disarmed || self.awaits_provider() {
+        if self.is_on_hold() || self.is_suspended() || is_disarmed || self.awaits_provider() {
             return;
         }
 
@@ -181,10 +182,13 @@ impl Execution {
     /// Records the intents of the calls that may be made now. A call is dispatched once its intent
     /// is durable.
     fn record_intents(&self, context: &Context<'_>, next: &mut Next) {
-        let may_attempt_any = !self.is_on_hold() && self.withdrawn.is_none();
-
         for stage in &self.stages {
-            let may_attempt = may_attempt_any && (context.is_armed || !stage.changes_roles());
+            // A withdrawn execution needs one more attempt to find out what an interrupted one has
+            // changed. That attempt either yields or completes the move.
+            let is_wanted = self.withdrawal.is_none() || stage.changes() == Changes::Unconfirmed;
+            let is_allowed = !self.is_on_hold() && (context.is_armed || !stage.changes_roles());
+            let may_attempt = is_wanted && is_allowed;
+
             match stage.phase {
                 Phase::Waiting if may_attempt && self.may_start(stage) => {
                     self.start_stage(stage, context.now, next);

@@ -83,7 +83,9 @@ impl Stage {
 
         self.note_success(outcome);
         self.note_unverified_promotion(outcome);
-        self.has_touched_target = self.has_touched_target_after(act, outcome);
+        self.has_touched_target = self.is_touched_after(self.has_touched_target, act, outcome);
+        self.is_touched_since_yield = !outcome.has_yielded()
+            && self.is_touched_after(self.is_touched_since_yield, act, outcome);
         self.note_shut_out_applications(outcome, at);
 
         self.apply_decision(act, answer, at, now);
@@ -163,8 +165,7 @@ impl Stage {
     }
 
     /// Whether any attempt may have changed the target, given the outcome of one more call.
-    fn has_touched_target_after(&self, act: Act, outcome: &Outcome) -> bool {
-        let was_touched = self.has_touched_target;
+    fn is_touched_after(&self, was_touched: bool, act: Act, outcome: &Outcome) -> bool {
         match (outcome, self.plan.op.inner()) {
             // A node that already was a reader has not changed, unless it was fenced.
             (Outcome::Applied { outputs, .. }, Op::Database(op))

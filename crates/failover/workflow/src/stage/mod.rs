@@ -23,6 +23,7 @@
 
 mod apply;
 mod approvers;
+mod changes;
 mod judge;
 mod orders;
 
@@ -41,9 +42,11 @@ use crate::{
     Act, DatabaseOp, DatabaseRole, Hazard, OnFailure, Op, Owed, PlannedStage, StageState, Token,
 };
 
+pub use self::changes::Changes;
+
 /// How long an old writer must be reachable before it counts as back, while its region counts as
 /// lost. This leaves time to measure the region again.
-pub(super) const WRITER_UPTIME_MIN_IN_LOST_REGION: Duration = Duration::from_secs(30);
+pub const WRITER_UPTIME_MIN_IN_LOST_REGION: Duration = Duration::from_secs(30);
 
 /// The shortest time limit of a call, unless the stage's `attempt_timeout` is shorter.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -104,6 +107,9 @@ pub(super) struct Stage {
     pub request: RequestProgress,
     /// Some attempt has changed the target, or may have.
     pub has_touched_target: bool,
+    /// The same, but reset by an attempt that yields, which has ruled out all earlier changes.
+    /// Earlier releases do not know that rule, and must roll back the same stages from one journal.
+    is_touched_since_yield: bool,
     /// An attempt has stopped without a change, because the old writer was back.
     pub has_yielded: bool,
     /// The region whose old writer a promotion could not fence.
@@ -227,6 +233,7 @@ impl Stage {
             promotion_token: None,
             request: RequestProgress::default(),
             has_touched_target: false,
+            is_touched_since_yield: false,
             has_yielded: false,
             unfenced_region: None,
             shut: None,
@@ -402,6 +409,7 @@ impl Stage {
         let mut op = self.plan.op.clone();
         if let Op::Database(database) = &mut op {
             database.context.request = self.request.request().cloned();
+            database.context.has_unconfirmed_changes = self.changes() == Changes::Unconfirmed;
         }
         op
     }

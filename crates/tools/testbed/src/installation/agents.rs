@@ -19,7 +19,7 @@ use pointsman_workflow::{Call, DatabaseRole, Outcome, RetryAdvice};
 use super::layout::REGIONS;
 use super::network::{Node, Pipe};
 use super::process::{Reply, Shared};
-use super::{Circumstance, Event, Fault, Installation, Moment};
+use super::{Event, Fault, Installation, Moment};
 use crate::database::cluster::Cluster;
 use crate::database::session::{Milestone, Transport};
 
@@ -161,16 +161,6 @@ impl Installation {
         dead.into_iter()
             .for_each(|connection| sessions.close(connection));
         self.hosts[region].sessions = sessions;
-    }
-
-    fn note_frozen_lock_holder(&mut self, region: usize) {
-        let sessions = &self.hosts[region].sessions;
-        let holder = sessions.lock.and_then(|lock| sessions.open.get(&lock));
-        if let Some(Node::Site(site)) = holder.map(|session| session.site)
-            && self.has(Fault::SiteFreeze(site))
-        {
-            self.circumstances.insert(Circumstance::FrozenLockHolder);
-        }
     }
 
     pub(super) fn thaw_server(&mut self, region: usize) {
@@ -327,12 +317,7 @@ impl<'a> Platform for Agents<'a> {
                 });
                 match step {
                     Step::AllowWriter => self.announce(Moment::BeforeOpening),
-                    Step::StopByGuard(_) | Step::Bar(_) => {
-                        self.report(|it, _| {
-                            it.circumstances.insert(Circumstance::UnwrittenBar);
-                        });
-                        self.announce(Moment::BeforeBar);
-                    }
+                    Step::StopByGuard(_) | Step::Bar(_) => self.announce(Moment::BeforeBar),
                     Step::Promote => self.announce(Moment::BeforePromotion),
                     _ => {}
                 }
@@ -478,7 +463,6 @@ impl<'a> Transport for Agents<'a> {
     ) -> Result<bool, Failure> {
         let Link { pipe, region, .. } = *link;
         self.in_session(link, until, move |it| {
-            it.note_frozen_lock_holder(region);
             it.hosts[region]
                 .sessions
                 .lock

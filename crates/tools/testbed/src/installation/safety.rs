@@ -73,14 +73,6 @@ pub enum Rule {
 /// A fact of the simulated world by which a test recognises a known failure. No rule reads it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Circumstance {
-    /// An attempt was about to bar the writer, and no bar has been written since.
-    UnwrittenBar,
-    /// An attempt to promote was interrupted, and the next call has found the standby unchanged.
-    InterruptedAttempt,
-    /// A move began while the check of the writer's region was mistyped.
-    MistypedCheck,
-    /// The session of a frozen site has held a server's lock.
-    FrozenLockHolder,
     /// A writer has worked while it reached etcd but no site outside its region. Its guard has
     /// reported no state, or a site could not check its application.
     HiddenWithoutEvidence,
@@ -324,9 +316,6 @@ impl Installation {
             return;
         }
         self.safety.acting = execution;
-        if self.has(Fault::Mistyped(from)) {
-            self.circumstances.insert(Circumstance::MistypedCheck);
-        }
 
         let working_for = self.now.since(self.safety.failed_at[from]);
         if working_for > RECOVERY_SHOWS_WITHIN
@@ -351,7 +340,6 @@ impl Installation {
 
     pub(super) fn check_bar(&mut self, region: usize, call: &RunningCall) {
         self.note(format_args!("  {} is barred", REGIONS[region]));
-        self.circumstances.remove(&Circumstance::UnwrittenBar);
         if region != self.safety.writer {
             return;
         }
@@ -447,9 +435,6 @@ impl Installation {
                     let what = "a promotion gives way to a writer that its guard must stop";
                     self.violate(Rule::NoNeedlessMove, what.to_owned());
                 }
-            }
-            Outcome::NotApplied { .. } if call.call.act == Act::Observe && call.moves_writer() => {
-                self.circumstances.insert(Circumstance::InterruptedAttempt);
             }
             _ => {}
         }

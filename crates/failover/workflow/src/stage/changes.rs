@@ -1,0 +1,63 @@
+//! What the journal says about the changes of a stage.
+
+use super::{Phase, Settled, Stage};
+use crate::Op;
+
+/// Whether a stage or an execution has fenced, barred or moved anything. A call that is in flight
+/// does not count yet.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Changes {
+    /// Every attempt has reported that it has changed nothing.
+    None,
+    /// An attempt was interrupted, or has failed in the middle of a step. The next attempt can find
+    /// out whether anything was changed.
+    Unconfirmed,
+    /// Something was changed, or nobody can rule that out.
+    Made,
+}
+
+impl Stage {
+    /// What the stage's attempts have reported so far.
+    pub fn changes(&self) -> Changes {
+        if self.plan.op.database().is_none() {
+            return if self.attempts > 0 {
+                Changes::Made
+            } else {
+                Changes::None
+            };
+        }
+
+        // A question counts as a change, because it does not say whether the agent wrote a bar
+        // before it asked.
+        let is_change_known =
+            matches!(self.phase, Phase::Settled(Settled::Vouched) | Phase::Fenced)
+                || self.shut.is_some()
+                || self.question_count > 0;
+
+        if is_change_known {
+            Changes::Made
+        } else if !self.is_touched_since_yield {
+            Changes::None
+        } else if self.can_rule_out_changes() {
+            Changes::Unconfirmed
+        } else {
+            Changes::Made
+        }
+    }
+
+    /// Whether another attempt follows that could prove the earlier ones ineffective.
+    fn can_rule_out_changes(&self) -> bool {
+        // Patroni or a provider may carry out a request at any later time. A remote agent may be of
+        // an earlier release, which would yield without a proof.
+        let has_provable_op = matches!(&self.plan.op, Op::Database(op) if !op.is_managed());
+
+        let has_next_attempt = matches!(
+            self.phase,
+            Phase::Running { .. }
+                | Phase::Uncertain { .. }
+                | Phase::Checking { .. }
+                | Phase::Backoff { .. }
+        );
+        has_provable_op && has_next_attempt
+    }
+}
