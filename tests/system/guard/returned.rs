@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_agent::{Agents, Guards};
-use pointsman_workflow::{Call, DatabaseOp, Hazard, Outcome, STOPPED_BY_GUARD};
+use pointsman_workflow::{Call, DatabaseOp, Effect, Hazard, Op, Outcome, STOPPED_BY_GUARD};
 use tokio::task::JoinHandle;
 
 use super::{PATIENCE, store};
@@ -187,4 +187,59 @@ async fn after_the_bar_its_commits_count_as_lost() {
     asks_about(attempt.await.unwrap(), is_large);
     asks_about(outage.attempt(outage.automatic()).await.unwrap(), is_large);
     assert!(outage.has("east/barred") && in_recovery(&outage.pair.west));
+}
+
+/// The second attempt of an automatic failover, after the first was interrupted.
+fn after_interruption(outage: &Outage) -> Call {
+    let mut second = outage.automatic();
+    second.attempt = 2;
+    if let Op::Database(op) = &mut second.op {
+        op.context.has_unconfirmed_changes = true;
+    }
+    second
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_attempt_cannot_bar_it_after_the_failover_has_given_way() {
+    let mut outage = Outage::begin();
+    outage.put("west/lease/server", "8");
+    outage.pair.east.start();
+
+    let outcome = outage.attempt(after_interruption(&outage)).await.unwrap();
+    assert!(
+        matches!(
+            outcome,
+            Outcome::NotApplied {
+                effect: Effect::Yielded,
+                ..
+            }
+        ),
+        "{outcome:#?}"
+    );
+
+    // The first attempt wakes up at a site that cannot reach the writer.
+    outage.pair.east.wait_for(&outage.pair.west);
+    outage.op.writer_log = Some(Box::new(log_of(&outage.pair.east)));
+    outage.pair.east.kill();
+    let outcome = outage.attempt(outage.automatic()).await.unwrap();
+    let (_, why) = outcome.kind_and_text();
+    assert!(why.contains("attempt 2 has taken over"), "{outcome:#?}");
+    assert!(!outage.has("east/barred") && in_recovery(&outage.pair.west));
+
+    let third = Call {
+        attempt: 3,
+        ..after_interruption(&outage)
+    };
+    promoted(outage.attempt(third).await.unwrap(), "west");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failover_continues_if_an_interrupted_attempt_has_barred_it() {
+    let mut outage = Outage::begin();
+    outage.put("west/lease/server", "8");
+    outage.put("east/barred", "the first attempt");
+    outage.pair.east.start();
+
+    let second = outage.attempt(after_interruption(&outage));
+    promoted(second.await.unwrap(), "west");
 }

@@ -16,7 +16,7 @@ use pointsman_workflow::{DatabaseOp, NodeFenceRecord};
 
 use crate::etcd::{read, store_of, write};
 use crate::guards::ClusterGuards;
-use crate::inspect::{observed, remembered};
+use crate::inspect::{read_fence_records, read_roles};
 use crate::platform::{AttemptProgress, GuardStore, Platform, Task, inspection};
 use crate::server::ServerSession;
 use crate::survey::Survey;
@@ -37,7 +37,7 @@ pub async fn read_fences<S: ServerSession>(
     site: &str,
 ) -> Result<Vec<NodeFenceRecord>, String> {
     let Some(history) = history else {
-        return Ok(remembered::<S>(agents, op, ANSWER_WAIT).await);
+        return Ok(read_fence_records::<S>(agents, op, ANSWER_WAIT).await);
     };
     let describe_failure = |why| {
         format!(
@@ -51,17 +51,17 @@ pub async fn read_fences<S: ServerSession>(
     let bars = Bars::read(agents, &op.cluster, site)
         .await
         .map_err(describe_failure)?;
-    let (memories, servers) = join(
-        remembered::<S>(agents, op, ANSWER_WAIT),
-        observed::<S>(agents, op, ANSWER_WAIT),
+    let (records, servers) = join(
+        read_fence_records::<S>(agents, op, ANSWER_WAIT),
+        read_roles::<S>(agents, op, ANSWER_WAIT),
     )
     .await;
 
-    let plan = history.plan_bars(&servers, &memories, op.properties().guard_spares_read_only);
+    let plan = history.plan_bars(&servers, &records, op.properties().guard_spares_read_only);
     bars.rebuild(plan.as_ref())
         .await
         .map_err(describe_failure)?;
-    Ok(memories)
+    Ok(records)
 }
 
 /// Removes the bar of a region whose servers all follow the writer, on behalf of `site`, which is

@@ -76,7 +76,7 @@ async fn guards_by_region<P: Platform>(
 }
 
 /// Asks all servers for their role. One that cannot be the writer because of Patroni is left out.
-pub async fn observed<S: ServerSession>(
+pub async fn read_roles<S: ServerSession>(
     agents: &S::Platform,
     op: &DatabaseOp,
     patience: Duration,
@@ -85,16 +85,13 @@ pub async fn observed<S: ServerSession>(
     // the limit is generous.
     let call = inspection("roles", op, TimeLimit::after(agents.timer(), patience * 4));
     let deadline = TimeLimit::after(agents.timer(), patience.max(op.context.timeout) * 4);
-    let survey = Box::pin(Survey::<S>::open(
-        Task {
-            agents,
-            call: &call,
-            op,
-            deadline,
-        },
-        |_| false,
-    ))
-    .await;
+    let task = Task {
+        agents,
+        call: &call,
+        op,
+        deadline,
+    };
+    let survey = Box::pin(Survey::<S>::open(task, |_| false)).await;
 
     let snapshot = survey.snapshot();
     let answering = snapshot
@@ -110,7 +107,7 @@ pub async fn observed<S: ServerSession>(
 }
 
 /// Reads the fence records of all servers, for a daemon whose own state may be older.
-pub async fn remembered<S: ServerSession>(
+pub async fn read_fence_records<S: ServerSession>(
     agents: &S::Platform,
     op: &DatabaseOp,
     patience: Duration,
@@ -125,12 +122,13 @@ pub async fn remembered<S: ServerSession>(
     };
 
     let login = patience.max(op.context.timeout);
-    let mut memories = join_all((0..op.nodes.len()).map(|id| memory::<S>(task, id, login))).await;
-    memories.sort_by(|one, other| one.region.cmp(&other.region));
-    memories
+    let mut records =
+        join_all((0..op.nodes.len()).map(|id| read_fence_record::<S>(task, id, login))).await;
+    records.sort_by(|one, other| one.region.cmp(&other.region));
+    records
 }
 
-async fn memory<S: ServerSession>(
+async fn read_fence_record<S: ServerSession>(
     task: Task<'_, S::Platform>,
     id: usize,
     login: Duration,

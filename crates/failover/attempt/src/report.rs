@@ -117,6 +117,7 @@ impl<'a, P: Platform> Report<'a, P> {
         self.shut.insert(id, roles);
     }
 
+    /// Reports a proven fence, and the position at which the server's log has stopped.
     pub fn fenced(
         &mut self,
         id: ServerId,
@@ -165,11 +166,13 @@ impl<'a, P: Platform> Report<'a, P> {
         )
     }
 
+    /// Sets the request to a cloud provider that the daemon must journal if the attempt ends now.
     pub fn leave_request(&mut self, request: Option<PromotionRequest>) {
         self.is_requested = request.is_some();
         self.request = request;
     }
 
+    /// Notes that a region may have a bar. `stopped`: the attempt waits until its guards have acted.
     pub fn barred(&mut self, region: &'a str, stopped: bool) {
         self.barred.insert(region, stopped);
     }
@@ -190,6 +193,7 @@ impl<'a, P: Platform> Report<'a, P> {
         }
     }
 
+    /// Reports that these roles can write at the new writer, and how long applications had none.
     pub fn admitted(&mut self, roles: &[String], proof: String) {
         self.proof = Some(proof);
         if !roles.is_empty() {
@@ -215,6 +219,7 @@ impl<'a, P: Platform> Report<'a, P> {
         })
     }
 
+    /// Reports the commits that only this server has, or why they could not be counted.
     pub fn counted(
         &mut self,
         id: ServerId,
@@ -233,10 +238,9 @@ impl<'a, P: Platform> Report<'a, P> {
             }
         };
 
-        if counted.is_nothing()
-            && (plan.how == How::Handover
-                || !snapshot.state(id).is_some_and(ReportedState::is_primary))
-        {
+        // A count of zero is news only about a primary that was replaced without a handover.
+        let is_primary = snapshot.state(id).is_some_and(ReportedState::is_primary);
+        if counted.is_nothing() && (plan.how == How::Handover || !is_primary) {
             return;
         }
 

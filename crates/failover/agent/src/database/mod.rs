@@ -180,7 +180,7 @@ pub(super) async fn remembered(
     patience: Duration,
 ) -> Vec<NodeFenceRecord> {
     with_product!(op, product => {
-        Box::pin(attempt::remembered::<product::Node>(agents, op, patience)).await
+        Box::pin(attempt::read_fence_records::<product::Node>(agents, op, patience)).await
     })
 }
 

@@ -44,7 +44,7 @@ impl<S: ServerSession> Attempt<'_, S> {
             let guards = ClusterGuards::new(task.agents, &task.op.cluster);
             let region = task.op.nodes[*id].region.as_str();
             let seen = guards.await_silent(region, task.before_promotion());
-            self.barring.seen = self.survey.look_out_during(region, seen).await;
+            self.barring.seen = self.survey.try_connecting_during(region, seen).await;
         }
 
         self.survey.find_returned().await

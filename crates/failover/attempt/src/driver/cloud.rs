@@ -23,7 +23,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         id: ServerId,
         mut terms: RequestTerms,
     ) -> CallResult<()> {
-        terms.took_over = self.standby_cut(id).await?;
+        terms.took_over = self.read_standby_position(id).await?;
         self.report
             .leave_request(Some(terms.request(RequestState::Announced)));
         Err(not_applied(
@@ -38,7 +38,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         id: ServerId,
         mut terms: RequestTerms,
     ) -> CallResult<()> {
-        terms.took_over = self.standby_cut(id).await?;
+        terms.took_over = self.read_standby_position(id).await?;
         self.task
             .agents
             .note(AttemptProgress::Promoting(&self.task.op.region));
@@ -63,8 +63,9 @@ impl<S: ServerSession> Attempt<'_, S> {
         }
     }
 
-    /// The transactions of a standby. Its role is read afterwards, so none of them is its own.
-    async fn standby_cut(&mut self, id: ServerId) -> CallResult<TookOver> {
+    /// Reads how far a standby has replayed. It fails if the server was promoted meanwhile, because
+    /// the position could then include commits of its own.
+    async fn read_standby_position(&mut self, id: ServerId) -> CallResult<TookOver> {
         let cut = self.survey.session(id)?.cut(self.task).await?;
         if self.survey.read_state(id).await?.is_primary() {
             Err(not_applied(
@@ -96,7 +97,7 @@ impl<S: ServerSession> Attempt<'_, S> {
 
             // A writer that has returned sends the replica commits that were taken for lost.
             if let Some(id) = promotion::candidate(self.survey.snapshot(), &self.request())
-                && let Ok(cut) = self.standby_cut(id).await
+                && let Ok(cut) = self.read_standby_position(id).await
             {
                 terms.took_over = cut;
             }

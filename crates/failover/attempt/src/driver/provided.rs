@@ -15,6 +15,8 @@ use crate::server::ServerSession;
 const OBSERVE_EVERY: Duration = Duration::from_millis(400);
 
 impl<S: ServerSession> Attempt<'_, S> {
+    /// Requests a change from the provider. Only a promotion or a demotion that fails ends the
+    /// attempt; other failures are remarks.
     pub(super) async fn ask_provider(
         &mut self,
         plan: &AttemptPlan,

@@ -49,7 +49,7 @@ impl<S: ServerSession> Survey<'_, S> {
 
     /// Awaits `wait`, and meanwhile keeps trying the unreachable servers of a region. A host that
     /// stays silent throughout needs no further try afterwards, for which clients would wait.
-    pub(crate) async fn look_out_during<T>(
+    pub(crate) async fn try_connecting_during<T>(
         &mut self,
         region: &str,
         wait: impl Future<Output = T>,
@@ -59,9 +59,10 @@ impl<S: ServerSession> Survey<'_, S> {
         let began = task.mono();
         let mut has_accepted = vec![false; unreachable.len()];
 
-        let lookouts = unreachable.iter().zip(&mut has_accepted);
-        let lookouts = join_all(lookouts.map(|(id, accepted)| look_out(task, *id, accepted)));
-        let result = alongside(wait, lookouts).await;
+        let tries = unreachable.iter().zip(&mut has_accepted);
+        let tries =
+            join_all(tries.map(|(id, accepted)| connect_until_accepted(task, *id, accepted)));
+        let result = alongside(wait, tries).await;
 
         // A refusal is noticed at once, so only the tries at a silent host are worth saving.
         let now = task.mono();
@@ -73,7 +74,7 @@ impl<S: ServerSession> Survey<'_, S> {
         result
     }
 
-    /// Like [`Self::look_out_during`]. It also records how far the unreachable servers of a barred
+    /// Like [`Self::try_connecting_during`]. It also records how far the unreachable servers of a barred
     /// region get, if they return before their guards act.
     pub(crate) async fn watch_barred_during<T>(
         &mut self,
@@ -83,7 +84,7 @@ impl<S: ServerSession> Survey<'_, S> {
         let task = self.task;
         let unreachable = self.unreachable_in(region).into_iter();
         let watches = join_all(unreachable.map(|id| watch_log::<S>(task, id)));
-        alongside(self.look_out_during(region, wait), watches).await
+        alongside(self.try_connecting_during(region, wait), watches).await
     }
 
     fn unreachable_in(&self, region: &str) -> Vec<ServerId> {
@@ -103,7 +104,11 @@ async fn alongside<T>(main: impl Future<Output = T>, background: impl Future) ->
 }
 
 /// Tries to connect to a server until it accepts.
-async fn look_out<P: Platform>(task: Task<'_, P>, id: ServerId, has_accepted: &mut bool) {
+async fn connect_until_accepted<P: Platform>(
+    task: Task<'_, P>,
+    id: ServerId,
+    has_accepted: &mut bool,
+) {
     let address = &task.op.nodes[id].target.address;
     while task
         .agents

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_attempt::{
-    Task, lift_unneeded_bar, perform, prepare, read_fences, readiness, readiness_time_limit,
-    remembered, reopen, unknown,
+    Task, lift_unneeded_bar, perform, prepare, read_fence_records, read_fences, readiness,
+    readiness_time_limit, reopen, unknown,
 };
 use pointsman_base::{Mono, Now, TimeLimit};
 use pointsman_cluster::Linearizable;
@@ -137,7 +137,7 @@ impl Running {
         {
             for op in self.site.daemon.situation().doubted_databases() {
                 self.spawn(Purpose::Promotions, async move |agents| {
-                    Finished::Records(Ok(remembered::<Session<Agents<'_>>>(
+                    Finished::Records(Ok(read_fence_records::<Session<Agents<'_>>>(
                         agents,
                         &op,
                         ANSWER_WAIT,
