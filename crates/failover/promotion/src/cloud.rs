@@ -9,7 +9,9 @@ use serde::Deserialize as _;
 
 use super::request::{Case, Request};
 use super::snapshot::{Reachable, ReportedState, ServerId, Snapshot, WriteRole};
-use super::verdict::{Admission, AttemptPlan, AttemptVerdict, Awaited, How, Step};
+use super::verdict::{
+    Admission, AttemptPlan, AttemptVerdict, Awaited, How, Obstacle, Planned, Step,
+};
 use crate::compare_histories::{by_history, newest_primary};
 use crate::verdict::RequestTerms;
 
@@ -73,8 +75,8 @@ pub(super) fn replace_promotion(case: Case<'_>, plan: &mut AttemptPlan) {
 
 /// Decides what to do while the provider may be performing a request. A fence that fails counts as
 /// done, and becomes an obligation, because it must not keep applications from the new writer.
-pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
-    let refuse = |why: String| AttemptVerdict::refuse(why, RetryAdvice::Never);
+pub(super) fn complete(case: Case<'_>) -> Result<Planned, Obstacle> {
+    let refuse = |why: String| Obstacle::refuse(why, RetryAdvice::Never);
     let terms = RequestTerms::of(case.op())
         .ok_or_else(|| refuse("the request cannot be read".to_owned()))?;
     let is_later = |state: &ReportedState| state.promotion() > Some(terms.token);
@@ -106,13 +108,10 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
     steps.retain(|step| !case.request.done.contains(step));
     if !steps.is_empty() {
         steps.push(Step::Recheck);
-        return Ok(AttemptVerdict::Go(
-            AttemptPlan {
-                steps,
-                ..AttemptPlan::default()
-            }
-            .into(),
-        ));
+        return Ok(Planned::Go(AttemptPlan {
+            steps,
+            ..AttemptPlan::default()
+        }));
     }
 
     let why = match case.candidate() {
@@ -126,16 +125,14 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
             };
 
             let returned = Vec::from_iter(others.filter(has_written).map(|(id, _)| id));
-            return Ok(AttemptVerdict::Go(
-                admission(case, terms, candidate, returned).into(),
-            ));
+            return Ok(Planned::Go(admission(case, terms, candidate, returned)));
         }
         Ok((id, _)) => format!("{} is still a replica", case.name(id)),
-        Err(AttemptVerdict::Unreachable(why)) => why,
-        Err(verdict) => return Err(verdict),
+        Err(Obstacle::Unreachable(why)) => why,
+        Err(obstacle) => return Err(obstacle),
     };
 
-    Err(AttemptVerdict::Wait {
+    Err(Obstacle::Wait {
         awaited: Awaited::Provider,
         why,
     })

@@ -8,10 +8,10 @@ use pointsman_workflow::{Hazard, OwedFence, TookOver};
 use super::describe;
 use super::request::{Case, none_of};
 use super::snapshot::{Concern, Reachable, ReportedState, ServerId, WriteRole};
-use super::verdict::{AttemptPlan, AttemptVerdict, Step};
+use super::verdict::{AttemptPlan, Obstacle, Planned, Step};
 use crate::compare_histories::{by_history, by_promotion, newest, surplus};
 
-pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
+pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
     let writer = writer(case);
     let mut plan = AttemptPlan {
         writer: writer.map(|(id, _)| id),
@@ -114,13 +114,13 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             "Two servers {accept} writes, and no recorded promotion decides between them. \
              {reasons}. Fence {region}?"
         );
-        return Err(AttemptVerdict::Ask { question, hazards });
+        return Err(Obstacle::Ask { question, hazards });
     }
 
     Ok(if plan.steps.is_empty() {
-        AttemptVerdict::Already(plan.into())
+        Planned::Already(plan)
     } else {
-        AttemptVerdict::Go(plan.into())
+        Planned::Go(plan)
     })
 }
 

@@ -90,31 +90,41 @@ pub use writer_role::superseded_slots;
 
 use pointsman_workflow::{Act, DatabaseRole, Promoted, RetryAdvice};
 use request::Case;
+use verdict::{Obstacle, Planned};
 
 /// Decides what an attempt does next.
 pub fn assess(snapshot: &Snapshot, request: &Request<'_>) -> AttemptVerdict {
-    decide(Case { snapshot, request }).unwrap_or_else(|verdict| verdict)
+    let case = Case { snapshot, request };
+    match decide(case) {
+        Ok(planned) => planned.into(),
+        Err(obstacle) => obstacle.into(),
+    }
 }
 
-fn decide(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
+fn decide(case: Case<'_>) -> Result<Planned, Obstacle> {
     let op = case.op();
+    let act = case.request.act;
+    let has_asked_cloud = op.sent_request().is_some();
+
+    // 1. Does the region have a server at all?
     if op.candidate().is_none() {
-        return Err(AttemptVerdict::refuse(
-            format!("`{}` has no node in {}", op.cluster, op.region),
-            RetryAdvice::Never,
-        ));
+        let why = format!("`{}` has no node in {}", op.cluster, op.region);
+        return Err(Obstacle::refuse(why, RetryAdvice::Never));
     }
 
-    if case.request.act == Act::Apply || op.sent_request().is_some() {
-        superseded(case.snapshot, case.request).map_or(Ok(()), Err)?;
+    // 2. Only the newest attempt may change anything. Once a cloud provider has been asked, even an
+    // attempt that only observes may have to fence a server.
+    if act == Act::Apply || has_asked_cloud {
+        refuse_stale_attempt(case)?;
     }
 
-    match (op.role, case.request.act) {
-        (DatabaseRole::Bootstrap, _) => Err(AttemptVerdict::refuse(
-            format!("`{}` is not a Galera cluster", op.cluster),
-            RetryAdvice::Never,
-        )),
-        _ if op.sent_request().is_some() => cloud::complete(case),
+    // 3. Apply the rules for the role, and for whatever manages the servers.
+    match (op.role, act) {
+        (DatabaseRole::Bootstrap, _) => {
+            let why = format!("`{}` is not a Galera cluster", op.cluster);
+            Err(Obstacle::refuse(why, RetryAdvice::Never))
+        }
+        _ if has_asked_cloud => cloud::complete(case),
         _ if op.spanning_patroni().is_some() => patroni_switchover::assess(case),
         (DatabaseRole::Writer, Act::Apply) => promote::assess(case),
         (DatabaseRole::Reader, Act::Apply) => provider::reader(case, fencing::assess(case)),
@@ -128,18 +138,25 @@ fn decide(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
 /// The verdict if a server has recorded a newer token. An attempt checks this before it takes any
 /// lock.
 pub fn superseded(snapshot: &Snapshot, request: &Request<'_>) -> Option<AttemptVerdict> {
-    let case = Case { snapshot, request };
-    snapshot.reachable().find_map(|(id, state)| {
-        let token = state
-            .record
-            .as_ref()
-            .map(|record| record.token)
-            .filter(|token| *token > request.token)?;
-        let name = case.name(id);
-        Some(AttemptVerdict::Stale(format!(
-            "{name} has seen {token}: another attempt owns `pointsman.fence` there"
-        )))
-    })
+    let obstacle = refuse_stale_attempt(Case { snapshot, request }).err()?;
+    Some(obstacle.into())
+}
+
+/// Refuses an attempt if a server has recorded a newer token.
+fn refuse_stale_attempt(case: Case<'_>) -> Result<(), Obstacle> {
+    for (id, state) in case.snapshot.reachable() {
+        if let Some(record) = &state.record
+            && record.token > case.request.token
+        {
+            return Err(Obstacle::Stale(format!(
+                "{} has seen {}: another attempt owns `pointsman.fence` there",
+                case.name(id),
+                record.token
+            )));
+        }
+    }
+
+    Ok(())
 }
 
 /// The server that a `writer` stage promotes, if it answers. An attempt locks it before it trusts

@@ -10,11 +10,11 @@ use pointsman_workflow::{Act, DatabaseRole, Hazard, RetryAdvice};
 use super::loss::KnownLoss;
 use super::request::{Case, none_of};
 use super::snapshot::{Concern, Log, Reachable, WriteRole};
-use super::verdict::{Admission, AttemptPlan, AttemptVerdict, Awaited, How, Step};
+use super::verdict::{Admission, AttemptPlan, Awaited, How, Obstacle, Planned, Step};
 use crate::patroni_members::{Member, Next};
 use crate::unknown_outcome;
 
-pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
+pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
     if case.op().role == DatabaseRole::Reader {
         return reader(case);
     }
@@ -27,12 +27,12 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     let members = match &case.snapshot.members {
         Some(Ok(members)) => members,
         Some(Err(why)) => {
-            return Err(AttemptVerdict::Unreachable(format!(
+            return Err(Obstacle::Unreachable(format!(
                 "Patroni does not list its members: {why}"
             )));
         }
         None => {
-            return Err(AttemptVerdict::Unreachable(
+            return Err(Obstacle::Unreachable(
                 "Patroni was not asked for its members".to_owned(),
             ));
         }
@@ -40,7 +40,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
 
     let server = |member: &Member| own().find(|(_, state)| state.names.contains(&member.place()));
     let wait = |why: String| {
-        Err(AttemptVerdict::Wait {
+        Err(Obstacle::Wait {
             awaited: Awaited::Patroni,
             why,
         })
@@ -61,10 +61,10 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
              promotes one that lags"
                 .to_owned(),
         ),
-        Next::Not(why) => Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff)),
+        Next::Not(why) => Err(Obstacle::refuse(why, RetryAdvice::Backoff)),
         Next::Switch { leader, .. } if asked => wait(format!("{} leads", leader.name)),
         Next::Switch { leader, .. } if case.request.act == Act::Observe => {
-            Err(AttemptVerdict::refuse(format!("{} leads, in another region", leader.name), RetryAdvice::Backoff))
+            Err(Obstacle::refuse(format!("{} leads, in another region", leader.name), RetryAdvice::Backoff))
         }
         Next::Switch { leader, candidate } => {
             let Some((old, new)) = leader_elsewhere(case).zip(server(candidate)) else {
@@ -74,7 +74,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             none_of([old, new].into_iter().flat_map(|one| case.defects(one, &[Concern::Access, Concern::Promotion])).collect())?;
             if let Some(why) = &new.1.stalled {
                 let why = format!("{} receives nothing from {}: {why}", candidate.name, leader.name);
-                return Err(AttemptVerdict::Wait { awaited: Awaited::Stream(new.0), why });
+                return Err(Obstacle::Wait { awaited: Awaited::Stream(new.0), why });
             }
 
             let hazards = vec![Hazard::Ahead { server: case.address(old.0), by: None }];
@@ -84,12 +84,12 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
                      over, and lose them?",
                     candidate.name, leader.name
                 );
-                return Err(AttemptVerdict::Ask { question, hazards });
+                return Err(Obstacle::Ask { question, hazards });
             }
 
             let names = (leader.name.clone(), candidate.name.clone());
             let steps = vec![Step::CatchUp(old.0), Step::Switchover { leader: old.0, names }, Step::Recheck];
-            Ok(AttemptVerdict::Go(AttemptPlan { steps, writer: Some(new.0), how: switched(case, new), ..AttemptPlan::default() }.into()))
+            Ok(Planned::Go(AttemptPlan { steps, writer: Some(new.0), how: switched(case, new), ..AttemptPlan::default() }))
         }
     }
 }
@@ -117,7 +117,7 @@ fn admit(
     leader @ (id, state): Reachable<'_>,
     member: &Member,
     asked: bool,
-) -> Result<AttemptVerdict, AttemptVerdict> {
+) -> Result<Planned, Obstacle> {
     none_of(case.defects(leader, &[Concern::Access]))?;
     let before = case
         .op()
@@ -144,7 +144,7 @@ fn admit(
         number: state.timeline(),
         after: state.promotion().unwrap_or_default(),
     };
-    Ok(AttemptVerdict::Already(Box::new(AttemptPlan {
+    Ok(Planned::Already(AttemptPlan {
         steps: vec![Step::Admit(admission)],
         writer: Some(id),
         how: if asked {
@@ -159,12 +159,12 @@ fn admit(
             state.timeline()
         )],
         ..AttemptPlan::default()
-    })))
+    }))
 }
 
 /// Role `reader`: another region must have the leader. A primary that keeps running without its
 /// Patroni is fenced.
-fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
+fn reader(case: Case<'_>) -> Result<Planned, Obstacle> {
     let region = &case.op().region;
     let own = || {
         case.snapshot
@@ -174,7 +174,7 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     let leader = leader_elsewhere(case)
         .filter(|(_, leader)| own().all(|(_, own)| own.timeline() <= leader.timeline()));
     let Some((leader, _)) = leader else {
-        return Err(AttemptVerdict::refuse(
+        return Err(Obstacle::refuse(
             format!("Patroni has no leader outside {region}"),
             RetryAdvice::Backoff,
         ));
@@ -188,7 +188,7 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         .push(format!("Patroni's leader is in {}", case.region(leader)));
     for server @ (id, _) in own().filter(|(_, state)| state.role == WriteRole::Writer) {
         if case.request.act == Act::Observe {
-            return Err(AttemptVerdict::refuse(
+            return Err(Obstacle::refuse(
                 format!("{} accepts writes and is not fenced", case.name(id)),
                 RetryAdvice::Backoff,
             ));
@@ -207,8 +207,8 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         absent.map(|(id, _)| format!("{} does not answer, and is left to Patroni", case.name(id))),
     );
     Ok(if plan.steps.is_empty() {
-        AttemptVerdict::Already(plan.into())
+        Planned::Already(plan)
     } else {
-        AttemptVerdict::Go(plan.into())
+        Planned::Go(plan)
     })
 }

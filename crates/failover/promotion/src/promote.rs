@@ -17,7 +17,7 @@ use super::question::{self, Prospect};
 use super::request::{Case, Request, none_of};
 use super::snapshot::{Concern, Defect, Log, Reachable, ReportedState, ServerId, WriteRole};
 use super::verdict::{
-    Admission, AttemptPlan, AttemptVerdict, Awaited, ChangeRefusal, Commits, How, Step,
+    Admission, AttemptPlan, Awaited, ChangeRefusal, Commits, How, Obstacle, Planned, Step,
 };
 use crate::compare_histories::{
     Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus,
@@ -69,7 +69,7 @@ fn relation(case: Case<'_>, server: &ReportedState, candidate: &ReportedState) -
     }
 }
 
-pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
+pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
     let candidate = case.candidate()?;
     one_cluster(case, candidate)?;
     no_gap(case, candidate)?;
@@ -108,7 +108,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         hazards.extend((!unseen.connected.is_empty()).then_some(Hazard::StillConnected));
         hazards.sort();
         hazards.dedup();
-        return Err(AttemptVerdict::Ask {
+        return Err(Obstacle::Ask {
             question: escalation.unwrap_or_default()
                 + &question::promotion(
                     case,
@@ -168,20 +168,20 @@ fn prospect(case: Case<'_>, other: Reachable<'_>) -> Prospect {
     match ahead() {
         Ok(names) if names.is_empty() => Prospect::Complete,
         Ok(names) => Prospect::Loses(names.join(" or ")),
-        Err(AttemptVerdict::Refuse(refusals)) => Prospect::Blocked(
+        Err(Obstacle::Refuse(refusals)) => Prospect::Blocked(
             refusals
                 .iter()
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
                 .join(". "),
         ),
-        Err(AttemptVerdict::Wait { why, .. }) => Prospect::Blocked(why),
+        Err(Obstacle::Wait { why, .. }) => Prospect::Blocked(why),
         Err(_) => Prospect::Blocked("`pointsman workflow ready` shows why".to_owned()),
     }
 }
 
 /// Refuses servers that cannot belong to one cluster.
-fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), AttemptVerdict> {
+fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Obstacle> {
     let new = case.name(id);
     for (other, state) in case.others(id) {
         let name = case.name(other);
@@ -205,7 +205,7 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Att
             _ => continue,
         };
 
-        return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
+        return Err(Obstacle::refuse(why, RetryAdvice::Never));
     }
 
     // If a proxy routes both addresses to the writer, the same server would be fenced and promoted.
@@ -226,7 +226,7 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Att
                 case.region(other),
                 case.address(other)
             );
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
         }
     }
 
@@ -239,7 +239,7 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Att
 }
 
 /// Refuses a replica whose position hides that it lacks transactions.
-fn no_gap(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), AttemptVerdict> {
+fn no_gap(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Obstacle> {
     let has_more =
         |(_, other): &Reachable<'_>| !candidate.is_primary() && candidate.lacks_own(other);
     let Some((other, _)) = case.others(id).find(has_more) else {
@@ -252,11 +252,11 @@ fn no_gap(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), AttemptV
         "{other} has transactions that {new} once committed and has lost, and replication skips \
          them because they carry its server_id: rebuild {new} as a copy of the writer"
     );
-    Err(AttemptVerdict::refuse(why, RetryAdvice::Never))
+    Err(Obstacle::refuse(why, RetryAdvice::Never))
 }
 
 impl<'a> Lineup<'a> {
-    fn of(case: Case<'a>, candidate: Reachable<'a>) -> Result<Self, AttemptVerdict> {
+    fn of(case: Case<'a>, candidate: Reachable<'a>) -> Result<Self, Obstacle> {
         let (id, own) = candidate;
         let peers = case.others(id).filter(|(_, state)| {
             state.is_primary() && relation(case, state, own) == Relation::Peer
@@ -279,7 +279,7 @@ impl<'a> Lineup<'a> {
                  cancel it, and run the workflow again",
                 case.name(writer)
             );
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
+            return Err(Obstacle::refuse(why, RetryAdvice::Never));
         }
 
         for server in case.others(id) {
@@ -298,7 +298,7 @@ impl<'a> Lineup<'a> {
     }
 
     /// What the candidate cannot get from its source by replication; `None` if there is nothing.
-    fn weigh_source(&self, (id, source): Reachable<'_>) -> Result<Option<Surplus>, AttemptVerdict> {
+    fn weigh_source(&self, (id, source): Reachable<'_>) -> Result<Option<Surplus>, Obstacle> {
         let case = self.case;
         let own = self.candidate.1;
         let errant = surplus(own, source);
@@ -316,7 +316,7 @@ impl<'a> Lineup<'a> {
                  the only copy of some commits. To promote {new} anyway, stop the server in {old} \
                  and retry"
             );
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
+            return Err(Obstacle::refuse(why, RetryAdvice::Never));
         }
 
         let lacks = if case.op().have_diverged(id, self.candidate.0) {
@@ -331,7 +331,7 @@ impl<'a> Lineup<'a> {
     }
 
     /// The commits that are lost with any server other than the source; `None` if there are none.
-    fn weigh(&self, (id, server): Reachable<'_>) -> Result<Option<Surplus>, AttemptVerdict> {
+    fn weigh(&self, (id, server): Reachable<'_>) -> Result<Option<Surplus>, Obstacle> {
         let case = self.case;
         let own = self.candidate.1;
 
@@ -371,7 +371,7 @@ impl<'a> Lineup<'a> {
         } else {
             beyond
         };
-        let refuse = |why: String, retry| Err(AttemptVerdict::refuse(why, retry));
+        let refuse = |why: String, retry| Err(Obstacle::refuse(why, retry));
         let new = case.name(self.candidate.0);
         let name = case.name(id);
         let apart = || {
@@ -479,7 +479,7 @@ impl<'a> Lineup<'a> {
         }
     }
 
-    fn unseen(&self) -> Result<UnreachableRisks<'a>, AttemptVerdict> {
+    fn unseen(&self) -> Result<UnreachableRisks<'a>, Obstacle> {
         let case = self.case;
         let own = self.candidate.1;
         let source = self.source.map(|(_, source)| source);
@@ -590,7 +590,7 @@ impl<'a> Lineup<'a> {
     }
 
     /// Refuses if anything was written, or can be, on a server that this attempt has fenced.
-    fn fences_hold(&self) -> Result<(), AttemptVerdict> {
+    fn fences_hold(&self) -> Result<(), Obstacle> {
         let was_fenced = |id: ServerId| {
             self.case
                 .request
@@ -620,14 +620,14 @@ impl<'a> Lineup<'a> {
                 _ => continue,
             };
 
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
         }
 
         Ok(())
     }
 
     /// Waits until the candidate, and every standby between it and its source, replicates.
-    fn replicates(&self) -> Result<(), AttemptVerdict> {
+    fn replicates(&self) -> Result<(), Obstacle> {
         let case = self.case;
         let Some((source, state)) = self.pending() else {
             return Ok(());
@@ -659,17 +659,13 @@ impl<'a> Lineup<'a> {
             );
         }
 
-        Err(AttemptVerdict::Wait {
+        Err(Obstacle::Wait {
             awaited: Awaited::Stream(id),
             why,
         })
     }
 
-    fn plan(
-        &self,
-        unseen: &UnreachableRisks<'_>,
-        commits: Commits,
-    ) -> Result<AttemptVerdict, AttemptVerdict> {
+    fn plan(&self, unseen: &UnreachableRisks<'_>, commits: Commits) -> Result<Planned, Obstacle> {
         let case = self.case;
         let (id, own) = self.candidate;
         let preparation = self.preparation(unseen);
@@ -699,16 +695,16 @@ impl<'a> Lineup<'a> {
                     "{} has changed during the attempt: it is fenced first",
                     case.name(*server)
                 );
-                return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+                return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
             }
         } else if !preparation.is_empty() {
             plan.steps = preparation.into_iter().chain([Step::Recheck]).collect();
-            return Ok(AttemptVerdict::Go(plan.into()));
+            return Ok(Planned::Go(plan));
         }
 
         if matches!(self.transfer, Transfer::SwitchOver(..)) {
             plan.steps = vec![self.transfer.step(id), Step::Recheck];
-            return Ok(AttemptVerdict::Go(plan.into()));
+            return Ok(Planned::Go(plan));
         }
 
         let is_new = !self.is_completed() || !self.ahead.is_empty();
@@ -805,9 +801,9 @@ impl<'a> Lineup<'a> {
 
         cloud::replace_promotion(case, &mut plan);
         Ok(if own.role == WriteRole::Writer {
-            AttemptVerdict::Already(plan.into())
+            Planned::Already(plan)
         } else {
-            AttemptVerdict::Go(plan.into())
+            Planned::Go(plan)
         })
     }
 

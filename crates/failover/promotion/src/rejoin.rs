@@ -18,7 +18,7 @@ use super::loss::Counted;
 use super::request::{Case, Request};
 use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
 use super::timelines::Kinship;
-use super::verdict::AttemptVerdict;
+use super::verdict::{AttemptVerdict, Obstacle};
 use crate::compare_histories::{Surplus, by_promotion, surplus};
 use crate::fencing;
 
@@ -257,7 +257,7 @@ pub fn method(
         return Ok(Next::AwaitAnswer);
     };
     if case.op().have_diverged(id, writer) {
-        return after_rewind(case, (id, own), writer, comparison, policy);
+        return Ok(after_rewind(case, (id, own), writer, comparison, policy)?);
     }
 
     let end = own.log.position();
@@ -310,7 +310,7 @@ fn after_rewind(
     writer: ServerId,
     comparison: Comparison,
     policy: LostCommits,
-) -> Result<Next, AttemptVerdict> {
+) -> Result<Next, Obstacle> {
     let lost = Counted {
         transactions: comparison.counted.map_or(0, |it| it.transactions),
         bytes: None,
@@ -328,7 +328,7 @@ fn after_rewind(
              Its data directory is saved, but may not show them after a restart, so dump what you \
              need while {name} runs. Rebuild {name}?"
         );
-        return Err(AttemptVerdict::Ask { question, hazards });
+        return Err(Obstacle::Ask { question, hazards });
     }
 
     approved(case, (id, writer), lost, policy)?;
@@ -350,7 +350,7 @@ fn approved(
     (id, writer): (ServerId, ServerId),
     lost: Counted,
     policy: LostCommits,
-) -> Result<(), AttemptVerdict> {
+) -> Result<(), Obstacle> {
     let hazards = vec![Hazard::Discards {
         server: case.address(id),
         commits: lost.exact.then_some(lost.transactions),
@@ -363,7 +363,7 @@ fn approved(
              directory is saved first, so that you can still read them. Make {name} a standby?",
             lost.quantity()
         );
-        return Err(AttemptVerdict::Ask { question, hazards });
+        return Err(Obstacle::Ask { question, hazards });
     }
 
     Ok(())

@@ -8,7 +8,7 @@ use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, RetryAdvice, Stateme
 use super::snapshot::{
     Absence, Concern, Defect, Reachable, ReportedState, ServerId, Snapshot, WriteRole,
 };
-use super::verdict::{AttemptVerdict, ChangeRefusal, Step};
+use super::verdict::{ChangeRefusal, Obstacle, Step};
 use crate::fence_record::FenceRecord;
 use crate::provider_declaration::{Declaration, ProviderChange};
 
@@ -94,7 +94,7 @@ impl<'a> Case<'a> {
 
     /// The server to promote: the one that the plan has fixed, or the one that Patroni has chosen
     /// in the region.
-    pub fn candidate(self) -> Result<Reachable<'a>, AttemptVerdict> {
+    pub fn candidate(self) -> Result<Reachable<'a>, Obstacle> {
         let op = self.op();
         let is_meant = |id: ServerId| {
             self.is_own(id) && (op.patroni().is_some() || op.candidate() == Some(&op.nodes[id]))
@@ -114,20 +114,20 @@ impl<'a> Case<'a> {
                 )
             })
             .ok_or_else(|| {
-                AttemptVerdict::refuse(
+                Obstacle::refuse(
                     format!("{} has no server that answers", op.region),
                     RetryAdvice::Backoff,
                 )
             })
     }
 
-    /// The verdict if a server that the call is about does not answer.
-    pub fn unreachable(self, id: ServerId, absence: &Absence) -> AttemptVerdict {
+    /// The refusal if a server that the call is about does not answer.
+    pub fn unreachable(self, id: ServerId, absence: &Absence) -> Obstacle {
         let why = format!("{}: {}", self.name(id), absence.why);
         if absence.denied || absence.garbled {
-            AttemptVerdict::refuse(why, RetryAdvice::Backoff)
+            Obstacle::refuse(why, RetryAdvice::Backoff)
         } else {
-            AttemptVerdict::Unreachable(why)
+            Obstacle::Unreachable(why)
         }
     }
 
@@ -198,11 +198,11 @@ impl<'a> Case<'a> {
 }
 
 /// Refuses if the list is not empty.
-pub(super) fn none_of(refusals: Vec<ChangeRefusal>) -> Result<(), AttemptVerdict> {
+pub(super) fn none_of(refusals: Vec<ChangeRefusal>) -> Result<(), Obstacle> {
     if refusals.is_empty() {
         Ok(())
     } else {
-        Err(AttemptVerdict::Refuse(refusals))
+        Err(Obstacle::Refuse(refusals))
     }
 }
 

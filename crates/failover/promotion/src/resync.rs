@@ -10,7 +10,7 @@ use pointsman_workflow::{Hazard, LostCommits, RetryAdvice};
 use super::rejoin::{STALLED_AFTER, Turn, source};
 use super::request::{Case, Request};
 use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
-use super::verdict::AttemptVerdict;
+use super::verdict::{AttemptVerdict, Obstacle};
 use crate::compare_histories::{Surplus, surplus};
 
 /// How long a server may take to receive and load a copy. Redis itself ends a transfer that stalls.
@@ -281,7 +281,7 @@ fn spares_replicas(
     known: Known<'_>,
     (id, own): Reachable<'_>,
     writer: &ReportedState,
-) -> Result<(), AttemptVerdict> {
+) -> Result<(), Obstacle> {
     let sources = |of: ServerId| {
         std::iter::successors(known.sources[of], |source| known.sources[*source])
             .take(known.sources.len())
@@ -302,7 +302,7 @@ fn spares_replicas(
     let why = format!(
         "{replica} is a replica of {name}, and may have data of its own: rejoin {region} first"
     );
-    Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff))
+    Err(Obstacle::refuse(why, RetryAdvice::Backoff))
 }
 
 fn approved(
@@ -310,7 +310,7 @@ fn approved(
     diverged: &[Reachable<'_>],
     (writer, state): Reachable<'_>,
     policy: LostCommits,
-) -> Result<(), AttemptVerdict> {
+) -> Result<(), Obstacle> {
     // Redis counts the bytes of its stream, but not the writes in them.
     let hazard = |(id, _): &Reachable<'_>| Hazard::Discards {
         server: case.address(*id),
@@ -341,5 +341,5 @@ fn approved(
         each.collect::<Vec<_>>().join(". "),
         case.op().region
     );
-    Err(AttemptVerdict::Ask { question, hazards })
+    Err(Obstacle::Ask { question, hazards })
 }

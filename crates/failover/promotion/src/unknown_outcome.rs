@@ -6,12 +6,12 @@ use pointsman_workflow::RetryAdvice;
 use super::provider;
 use super::request::Case;
 use super::snapshot::{Reachable, ReportedState, ServerId, WriteRole};
-use super::verdict::{AttemptPlan, AttemptVerdict, Awaited, How};
+use super::verdict::{AttemptPlan, Awaited, How, Obstacle, Planned};
 use crate::compare_histories::{Surplus, surplus};
 use crate::fencing;
 use crate::fencing::is_target;
 
-pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
+pub(super) fn writer(case: Case<'_>) -> Result<Planned, Obstacle> {
     let candidate @ (id, state) = case.candidate()?;
     let name = case.name(id);
     idle(case, candidate)?;
@@ -23,7 +23,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     if !state.is_primary() && state.chosen {
         let why =
             format!("{name} was asked to become the writer, and Patroni has yet to promote it");
-        return Err(AttemptVerdict::Wait {
+        return Err(Obstacle::Wait {
             awaited: Awaited::EarlierAttempt,
             why,
         });
@@ -31,7 +31,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
 
     if case.request.patient {
         let why = format!("{name} may still be promoted by an earlier attempt");
-        return Err(AttemptVerdict::Wait {
+        return Err(Obstacle::Wait {
             awaited: Awaited::EarlierAttempt,
             why,
         });
@@ -54,7 +54,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
                  attempt continues"
             )
         });
-    Err(AttemptVerdict::refuse(
+    Err(Obstacle::refuse(
         format!("{name} {stands}{fence}"),
         RetryAdvice::Backoff,
     ))
@@ -64,10 +64,10 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
 pub(super) fn promoted(
     case: Case<'_>,
     writer @ (id, state): Reachable<'_>,
-) -> Result<AttemptVerdict, AttemptVerdict> {
+) -> Result<Planned, Obstacle> {
     let name = case.name(id);
     let unfinished = |what: &str| {
-        Err(AttemptVerdict::refuse(
+        Err(Obstacle::refuse(
             format!("{name} is a primary, but {what}"),
             RetryAdvice::Backoff,
         ))
@@ -77,7 +77,7 @@ pub(super) fn promoted(
     };
 
     if record.key != case.request.key && record.token > case.request.token {
-        return Err(AttemptVerdict::Stale(format!(
+        return Err(Obstacle::Stale(format!(
             "{name} was taken over by {} ({})",
             record.key, record.token
         )));
@@ -108,10 +108,10 @@ pub(super) fn promoted(
         provider::Transfer::owe_fences(case, &mut plan);
     }
 
-    Ok(AttemptVerdict::Already(plan.into()))
+    Ok(Planned::Already(plan))
 }
 
-pub(super) fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
+pub(super) fn reader(case: Case<'_>) -> Result<Planned, Obstacle> {
     if let Some((id, absence)) = case.snapshot.absent().find(|(id, _)| is_target(case, *id)) {
         return Err(case.unreachable(id, absence));
     }
@@ -131,14 +131,14 @@ pub(super) fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         idle(case, target)?;
         if state.role == WriteRole::Writer {
             let why = format!("{} accepts writes and is not fenced", case.name(id));
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
         }
         let writer = writer.filter(|(_, writer)| writer.role == WriteRole::Writer);
         writer.map_or(Ok(()), |writer| follows(case, target, writer))?;
         fencing::rejoin(case, target, writer, &mut plan);
     }
 
-    Ok(AttemptVerdict::Already(plan.into()))
+    Ok(Planned::Already(plan))
 }
 
 /// The servers that the promotion in a server's record could not fence.
@@ -159,13 +159,13 @@ pub(super) fn unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> 
     servers
 }
 
-fn idle(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), AttemptVerdict> {
+fn idle(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), Obstacle> {
     let why = format!(
         "{}: a session of an earlier attempt is still running",
         case.name(id)
     );
     if state.busy {
-        Err(AttemptVerdict::Wait {
+        Err(Obstacle::Wait {
             awaited: Awaited::EarlierAttempt,
             why,
         })
@@ -180,7 +180,7 @@ fn follows(
     case: Case<'_>,
     (id, state): Reachable<'_>,
     (writer, writers): Reachable<'_>,
-) -> Result<(), AttemptVerdict> {
+) -> Result<(), Obstacle> {
     let is_meant_to = case.op().repoints_servers();
     let does = state.stalled.is_none()
         && case
@@ -196,7 +196,7 @@ fn follows(
         return Ok(());
     }
 
-    Err(AttemptVerdict::refuse(
+    Err(Obstacle::refuse(
         format!(
             "{} does not follow {} yet",
             case.name(id),

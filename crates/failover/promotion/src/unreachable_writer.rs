@@ -15,7 +15,7 @@ use pointsman_workflow::{Hazard, RetryAdvice, WriterHealth};
 use super::describe;
 use super::request::Case;
 use super::snapshot::{Log, Reachable, ReportedState, ServerId, Stream, Stuck, WriteRole};
-use super::verdict::{AttemptVerdict, Awaited, Step};
+use super::verdict::{Awaited, Obstacle, Step};
 use crate::loss_estimate::{Doubt, Estimate, estimate};
 
 /// How long the reply of a writer that is alive may take.
@@ -69,7 +69,7 @@ impl<'a> UnreachableRisks<'a> {
         case: Case<'a>,
         candidate: Reachable<'a>,
         source: Option<Reachable<'_>>,
-    ) -> Result<Self, AttemptVerdict> {
+    ) -> Result<Self, Obstacle> {
         let op = case.op();
         let absent = case.snapshot.absent();
         if let Some((id, absence)) = absent.clone().find(|(_, absence)| absence.denied) {
@@ -78,7 +78,7 @@ impl<'a> UnreachableRisks<'a> {
                 case.name(id),
                 absence.why
             );
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
         }
 
         let (within, elsewhere): (Vec<_>, Vec<_>) =
@@ -94,7 +94,7 @@ impl<'a> UnreachableRisks<'a> {
                 case.name(*id),
                 absence.why
             );
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
         }
 
         let guarded = !elsewhere.is_empty() && elsewhere.iter().all(|(_, absence)| absence.guarded);
@@ -211,7 +211,7 @@ impl<'a> UnreachableRisks<'a> {
     }
 
     /// Waits while a message may yet show that the writer is alive.
-    pub fn listen(&self, case: Case<'_>) -> Result<(), AttemptVerdict> {
+    pub fn listen(&self, case: Case<'_>) -> Result<(), Obstacle> {
         let streams = || self.connected.iter().map(|(_, stream)| stream);
         let is_clear = streams().any(|stream| stream.is_alive() || stream.closes_in().is_none())
             || streams().all(|stream| stream.is_overdue());
@@ -224,7 +224,7 @@ impl<'a> UnreachableRisks<'a> {
 
     /// Waits until no standby is connected to the writer, unless a guard stops it or an operator
     /// has accepted that.
-    pub fn outlast(&self, case: Case<'_>) -> Result<(), AttemptVerdict> {
+    pub fn outlast(&self, case: Case<'_>) -> Result<(), Obstacle> {
         let longest = self
             .connected
             .iter()
@@ -240,7 +240,7 @@ impl<'a> UnreachableRisks<'a> {
         }
     }
 
-    fn wait(&self, case: Case<'_>, awaited: Awaited) -> AttemptVerdict {
+    fn wait(&self, case: Case<'_>, awaited: Awaited) -> Obstacle {
         let each: Vec<_> = self
             .connected
             .iter()
@@ -250,7 +250,7 @@ impl<'a> UnreachableRisks<'a> {
             "nobody is promoted while a standby is connected to the old writer: {}",
             each.join(" ")
         );
-        AttemptVerdict::Wait { awaited, why }
+        Obstacle::Wait { awaited, why }
     }
 
     /// One step for each other region with a suspect. A guard that was shut down cleanly is unknown

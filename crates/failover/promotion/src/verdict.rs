@@ -39,6 +39,65 @@ pub enum AttemptVerdict {
     Stale(String),
 }
 
+/// The result if no rule objects. The variants are those of [`AttemptVerdict`].
+#[derive(Debug)]
+pub(crate) enum Planned {
+    Go(AttemptPlan),
+    Already(AttemptPlan),
+}
+
+/// Why a rule does not let an attempt continue: it refuses, waits or asks. A rule returns this as
+/// its error, so it cannot skip the later rules by returning a plan. The variants are those of
+/// [`AttemptVerdict`].
+#[derive(Debug)]
+pub(crate) enum Obstacle {
+    Refuse(Vec<ChangeRefusal>),
+    /// A refusal because the server that the call is about does not answer.
+    Unreachable(String),
+    /// A refusal because a newer attempt has acted.
+    Stale(String),
+    Wait {
+        awaited: Awaited,
+        why: String,
+    },
+    Ask {
+        question: String,
+        hazards: Vec<Hazard>,
+    },
+}
+
+impl Obstacle {
+    /// A refusal with one reason.
+    pub fn refuse(what: String, retry: RetryAdvice) -> Self {
+        Self::Refuse(vec![ChangeRefusal {
+            what,
+            fix: Vec::new(),
+            retry,
+        }])
+    }
+}
+
+impl From<Planned> for AttemptVerdict {
+    fn from(planned: Planned) -> Self {
+        match planned {
+            Planned::Go(plan) => Self::Go(Box::new(plan)),
+            Planned::Already(plan) => Self::Already(Box::new(plan)),
+        }
+    }
+}
+
+impl From<Obstacle> for AttemptVerdict {
+    fn from(obstacle: Obstacle) -> Self {
+        match obstacle {
+            Obstacle::Refuse(refusals) => Self::Refuse(refusals),
+            Obstacle::Unreachable(why) => Self::Unreachable(why),
+            Obstacle::Stale(why) => Self::Stale(why),
+            Obstacle::Wait { awaited, why } => Self::Wait { awaited, why },
+            Obstacle::Ask { question, hazards } => Self::Ask { question, hazards },
+        }
+    }
+}
+
 /// What an attempt waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Awaited {
@@ -214,12 +273,9 @@ pub struct AttemptPlan {
 }
 
 impl AttemptVerdict {
+    /// A refusal with one reason.
     pub(super) fn refuse(what: String, retry: RetryAdvice) -> Self {
-        Self::Refuse(vec![ChangeRefusal {
-            what,
-            fix: Vec::new(),
-            retry,
-        }])
+        Obstacle::refuse(what, retry).into()
     }
 }
 

@@ -8,14 +8,14 @@ use crate::fencing;
 use crate::provider_declaration::ProviderChange;
 use crate::request::{Case, Request};
 use crate::snapshot::{ReportedState, ServerId, Snapshot, WriteRole};
-use crate::verdict::{AttemptPlan, AttemptVerdict, Step};
+use crate::verdict::{AttemptPlan, AttemptVerdict, Obstacle, Planned, Step};
 
 /// Completes the verdict of a `reader` stage or an obligation. A replaced server counts as fenced
 /// only once it is declared as a replica and answers as a standby.
 pub(crate) fn reader(
     case: Case<'_>,
-    by_sql: Result<AttemptVerdict, AttemptVerdict>,
-) -> Result<AttemptVerdict, AttemptVerdict> {
+    by_sql: Result<Planned, Obstacle>,
+) -> Result<Planned, Obstacle> {
     let target = (0..case.snapshot.declarations.len()).find(|id| fencing::is_target(case, *id));
     let Some(id) = target.filter(|id| is_replaced(case, *id)) else {
         return by_sql;
@@ -38,17 +38,17 @@ pub(crate) fn reader(
         _ => format!("{} has yet to answer as a standby", case.name(id)),
     };
     if case.request.act == Act::Observe {
-        return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+        return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
     }
 
-    let mut plan = match by_sql.unwrap_or_else(|verdict| verdict) {
-        AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => *plan,
-        AttemptVerdict::Refuse(refusals) => AttemptPlan {
+    let mut plan = match by_sql {
+        Ok(Planned::Go(plan) | Planned::Already(plan)) => plan,
+        Err(Obstacle::Refuse(refusals)) => AttemptPlan {
             remarks: refusals.iter().map(ToString::to_string).collect(),
             ..AttemptPlan::default()
         },
-        AttemptVerdict::Unreachable(_) => AttemptPlan::default(),
-        other => return Err(other),
+        Err(Obstacle::Unreachable(_)) => AttemptPlan::default(),
+        Err(other) => return Err(other),
     };
 
     // It comes first because an SQL fence can fail again and again, as on a full disk.
@@ -58,7 +58,7 @@ pub(crate) fn reader(
     );
     plan.unfenced = vec![id];
     plan.remarks.insert(0, why);
-    Ok(AttemptVerdict::Go(plan.into()))
+    Ok(Planned::Go(plan))
 }
 
 /// Whether a promotion has replaced a server. A fence that begins a planned move leaves the

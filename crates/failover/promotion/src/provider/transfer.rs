@@ -7,7 +7,7 @@ use crate::fence_record::FenceRecord;
 use crate::provider_declaration::{Declaration, DemotionToken, ProviderChange};
 use crate::request::{Case, Request};
 use crate::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot};
-use crate::verdict::{AttemptPlan, AttemptVerdict, Awaited, Step};
+use crate::verdict::{AttemptPlan, Awaited, Obstacle, Step};
 
 /// A shutdown checkpoint has at most this many bytes, with a page header.
 const LAST_RECORD_MAX: u64 = 200;
@@ -27,19 +27,19 @@ pub(crate) enum Transfer<'a> {
     Escalated(String),
 }
 
-fn wait(why: String) -> AttemptVerdict {
-    AttemptVerdict::Wait {
+fn wait(why: String) -> Obstacle {
+    Obstacle::Wait {
         awaited: Awaited::Provider,
         why,
     }
 }
 
 /// Waits until the candidate has its declared role.
-pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), AttemptVerdict> {
+pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), Obstacle> {
     let name = case.name(id);
     match case.snapshot.declarations.get(id) {
         Some(Err(why)) if !state.is_primary() => {
-            Err(AttemptVerdict::Unreachable(format!("{name}: {why}")))
+            Err(Obstacle::Unreachable(format!("{name}: {why}")))
         }
         // A check must end, so that the next attempt can ask an operator.
         Some(Ok(own)) if own.requires_token && !state.is_primary() && !case.request.patient => {
@@ -54,7 +54,7 @@ pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), 
                  to `{}`, and remove `promotionToken`",
                 other.unwrap_or(&own.source)
             );
-            Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff))
+            Err(Obstacle::refuse(why, RetryAdvice::Backoff))
         }
         Some(Ok(own)) if own.is_primary() && !state.is_primary() => Err(wait(format!(
             "{name} is declared as the primary, and its operator has yet to promote it. If that \
@@ -123,7 +123,7 @@ impl<'a> Transfer<'a> {
         case: Case<'a>,
         candidate @ (id, state): Reachable<'_>,
         source: Option<ServerId>,
-    ) -> Result<Self, AttemptVerdict> {
+    ) -> Result<Self, Obstacle> {
         if case.op().provider().is_none() {
             return Ok(Self::NotNeeded);
         }
@@ -158,7 +158,7 @@ impl<'a> Transfer<'a> {
             .changeable(id)
             .and_then(|own| own.unpromotable.clone().map_or(Ok(own), Err));
         let own = own.map_err(|why| {
-            AttemptVerdict::refuse(
+            Obstacle::refuse(
                 format!("{} cannot be promoted: {why}", case.name(id)),
                 RetryAdvice::Backoff,
             )
@@ -173,7 +173,7 @@ impl<'a> Transfer<'a> {
         case: Case<'a>,
         writer: ServerId,
         successor: &'a Declaration,
-    ) -> Result<Self, AttemptVerdict> {
+    ) -> Result<Self, Obstacle> {
         let name = case.name(writer);
         let why = match case.changeable(writer) {
             Ok(old) if !old.is_primary() => {
@@ -207,7 +207,7 @@ impl<'a> Transfer<'a> {
         Ok(Self::Escalated(format!("{name} cannot be demoted: {why}")))
     }
 
-    fn without_primary(case: Case<'a>, (id, state): Reachable<'_>) -> Result<Self, AttemptVerdict> {
+    fn without_primary(case: Case<'a>, (id, state): Reachable<'_>) -> Result<Self, Obstacle> {
         let declared =
             (0..case.op().nodes.len()).filter_map(|at| Some((at, case.declaration(at)?)));
         let demoted = declared.filter(|(_, it)| !it.is_primary());
@@ -280,7 +280,7 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    fn awaited(case: Case<'_>, why: String) -> Result<Self, AttemptVerdict> {
+    fn awaited(case: Case<'_>, why: String) -> Result<Self, Obstacle> {
         if case.request.patient && case.needs_approval(&[Hazard::WithoutDemotion]) {
             Err(wait(why))
         } else {
