@@ -12,7 +12,7 @@ use super::snapshot::{Reachable, ReportedState, ServerId, Snapshot, WriteRole};
 use super::verdict::{
     Admission, AttemptPlan, AttemptVerdict, Awaited, How, Obstacle, Planned, Step,
 };
-use crate::compare_histories::{by_history, newest_primary};
+use crate::compare_histories::{compare_by_history, newest_primary};
 use crate::verdict::RequestTerms;
 
 impl RequestTerms {
@@ -83,7 +83,11 @@ pub(super) fn complete(case: Case<'_>) -> Result<Planned, Obstacle> {
 
     // A restored journal can hold a request that has long been settled.
     let has_moved_on = |(_, state): &Reachable<'_>| {
-        is_later(state) && !state.record.as_ref().is_some_and(|it| case.wrote(it))
+        is_later(state)
+            && !state
+                .record
+                .as_ref()
+                .is_some_and(|it| case.is_from_this_execution(it))
     };
     if let Some((id, _)) = case.snapshot.reachable().find(has_moved_on) {
         return Err(refuse(format!(
@@ -150,7 +154,7 @@ fn admission(
     } else {
         How::Takeover
     };
-    let admission = match case.promotion_of((id, own)) {
+    let admission = match case.promotion_by_this_execution((id, own)) {
         Some(_) => Admission::Repeated,
         None => Admission::New {
             number: own.timeline(),
@@ -182,7 +186,7 @@ fn admission(
 pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(), AttemptVerdict> {
     let case = Case { snapshot, request };
     let writer = newest_primary(snapshot).filter(|(id, it)| {
-        it.role == WriteRole::Writer && !case.is_own(*id) && !case.is_outdated(it)
+        it.role == WriteRole::Writer && !case.is_in_requested_region(*id) && !case.is_outdated(it)
     });
     let (writer, writers) = writer.ok_or_else(|| {
         AttemptVerdict::refuse(
@@ -191,9 +195,9 @@ pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(),
         )
     })?;
     let follows = |it: &ReportedState| {
-        !it.is_primary() && it.stalled.is_none() && by_history(it, writers).is_eq()
+        !it.is_primary() && it.stalled.is_none() && compare_by_history(it, writers).is_eq()
     };
-    let mut own = (0..snapshot.servers.len()).filter(|id| case.is_own(*id));
+    let mut own = (0..snapshot.servers.len()).filter(|id| case.is_in_requested_region(*id));
     let Some(id) = own.find(|id| !snapshot.state(*id).is_some_and(follows)) else {
         return Ok(());
     };

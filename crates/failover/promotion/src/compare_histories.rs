@@ -28,7 +28,7 @@ impl Surplus {
 }
 
 /// Which of two servers has the later recorded promotion in its history.
-pub(super) fn by_promotion(one: &ReportedState, other: &ReportedState) -> Ordering {
+pub(super) fn compare_by_promotion(one: &ReportedState, other: &ReportedState) -> Ordering {
     let lacks = |one: &ReportedState, other: &ReportedState| {
         other.promotion().is_some_and(|token| one.predates(token))
     };
@@ -38,8 +38,8 @@ pub(super) fn by_promotion(one: &ReportedState, other: &ReportedState) -> Orderi
 /// Which of two servers has the newer history. Timelines alone are not enough: a manual promotion,
 /// a restore and a Patroni failover each start a new timeline, even on a server that a promotion
 /// has replaced.
-pub(super) fn by_history(one: &ReportedState, other: &ReportedState) -> Ordering {
-    by_promotion(one, other).then(one.timeline().cmp(&other.timeline()))
+pub(super) fn compare_by_history(one: &ReportedState, other: &ReportedState) -> Ordering {
+    compare_by_promotion(one, other).then(one.timeline().cmp(&other.timeline()))
 }
 
 /// The primary with the newest history. A primary that accepts writes wins a tie.
@@ -51,12 +51,14 @@ pub(super) fn newest_primary(snapshot: &Snapshot) -> Option<Reachable<'_>> {
 /// longest log.
 pub(super) fn newest<'a>(servers: impl Iterator<Item = Reachable<'a>>) -> Option<Reachable<'a>> {
     let rank = |state: &ReportedState| (state.role == WriteRole::Writer, state.log.position());
-    servers.max_by(|(_, one), (_, other)| by_history(one, other).then(rank(one).cmp(&rank(other))))
+    servers.max_by(|(_, one), (_, other)| {
+        compare_by_history(one, other).then(rank(one).cmp(&rank(other)))
+    })
 }
 
 /// Whether a standby replicates a log that `source` continues, and only has yet to replay its
 /// newest record.
-pub(super) fn lags_behind(
+pub(super) fn only_lags_behind(
     snapshot: &Snapshot,
     standby: &ReportedState,
     source: &ReportedState,
@@ -66,7 +68,7 @@ pub(super) fn lags_behind(
         .upstream(standby)
         .and_then(|upstream| snapshot.chain(upstream).last());
     let may_follow_rival = match origin.filter(|(_, origin)| origin.is_primary()) {
-        Some((_, primary)) => by_promotion(primary, source).is_lt(),
+        Some((_, primary)) => compare_by_promotion(primary, source).is_lt(),
         None => source.is_primary() && snapshot.absent().next().is_some(),
     };
     let continues = match standby.log {
@@ -78,7 +80,10 @@ pub(super) fn lags_behind(
 
 /// Whether the last promotion of `other` may lie in the part of a standby's log that it has not
 /// replayed.
-pub(super) fn may_have_received(standby: &ReportedState, other: &ReportedState) -> bool {
+pub(super) fn may_have_unreplayed_promotion(
+    standby: &ReportedState,
+    other: &ReportedState,
+) -> bool {
     match &standby.log {
         Log::Wal {
             timeline,
@@ -157,7 +162,7 @@ pub(super) fn surplus(server: &ReportedState, other: &ReportedState) -> Surplus 
 }
 
 /// Whether `candidate` has every commit of a primary that can commit no more.
-pub(super) fn has_all_of(candidate: &ReportedState, primary: &ReportedState) -> bool {
+pub(super) fn has_all_commits_of(candidate: &ReportedState, primary: &ReportedState) -> bool {
     match primary.log {
         Log::Wal { .. } => ends_at_shared_fence(primary, candidate),
         Log::Gtids { .. } | Log::Offsets(_) => {

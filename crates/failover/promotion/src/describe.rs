@@ -10,7 +10,7 @@ use super::snapshot::{Log, Reachable, ServerId, Stream, WriteRole};
 use crate::compare_histories::Surplus;
 
 /// Describes a standby's connection to a server that this site cannot reach.
-pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
+pub(super) fn connection(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
     let connected = format!("{} is still connected to the old writer", case.name(id));
     let last = match stream.silent_for {
         Some(silent) => format!("{} ago", show_span(whole_seconds(silent))),
@@ -35,7 +35,7 @@ pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
 }
 
 /// What a reachable server has that `new` lacks.
-pub(super) fn more(
+pub(super) fn commits_ahead(
     case: Case<'_>,
     (id, state): Reachable<'_>,
     surplus: Surplus,

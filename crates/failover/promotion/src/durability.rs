@@ -26,11 +26,14 @@ pub(super) struct Forecast {
 
 impl<'a> Case<'a> {
     /// The record of this execution's promotion of a server.
-    pub(super) fn promotion_of(self, (_, state): Reachable<'a>) -> Option<&'a FenceRecord> {
+    pub(super) fn promotion_by_this_execution(
+        self,
+        (_, state): Reachable<'a>,
+    ) -> Option<&'a FenceRecord> {
         let record = state
             .record
             .as_ref()
-            .filter(|record| !record.is_fence() && self.wrote(record));
+            .filter(|record| !record.is_fence() && self.is_from_this_execution(record));
         record.filter(|record| state.is_primary() && record.region == self.op().region)
     }
 
@@ -100,7 +103,7 @@ impl<'a> Case<'a> {
         let name = self.name(id);
         let awaited = || Commits::Awaited(waiting(&name, waits));
         if let Some(record) = self
-            .promotion_of(candidate)
+            .promotion_by_this_execution(candidate)
             .filter(|record| record.notes.awaits_standby)
         {
             let waited = Duration::try_from(self.snapshot.at.duration_since(record.since))
@@ -148,7 +151,7 @@ impl<'a> Case<'a> {
 pub fn awaited_standby(snapshot: &Snapshot, request: &Request<'_>) -> Option<String> {
     let case = Case { snapshot, request };
     let candidate = case.candidate().ok()?;
-    case.promotion_of(candidate)
+    case.promotion_by_this_execution(candidate)
         .filter(|record| record.notes.awaits_standby)?;
     let must_fence = case
         .others(candidate.0)

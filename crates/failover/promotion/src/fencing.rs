@@ -6,13 +6,13 @@ use std::cmp::Ordering;
 use pointsman_workflow::{Hazard, OwedFence, TookOver};
 
 use super::describe;
-use super::request::{Case, none_of};
+use super::request::{Case, refuse_if_any};
 use super::snapshot::{Concern, Reachable, ReportedState, ServerId, WriteRole};
 use super::verdict::{AttemptPlan, Obstacle, Planned, Step};
-use crate::compare_histories::{by_history, by_promotion, newest, surplus};
+use crate::compare_histories::{compare_by_history, compare_by_promotion, newest, surplus};
 
 pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
-    let writer = writer(case);
+    let writer = newest_other_primary(case);
     let mut plan = AttemptPlan {
         writer: writer.map(|(id, _)| id),
         ..AttemptPlan::default()
@@ -45,7 +45,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
                 .map_or_else(String::new, |why| format!(" ({why})"));
             plan.remarks
                 .push(format!("{name} is already a reader{stalled}"));
-            rejoin(case, target, writer, &mut plan);
+            plan_count_and_follow(case, target, writer, &mut plan);
             continue;
         }
 
@@ -59,24 +59,24 @@ pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
             continue;
         }
 
-        let successor = writer.filter(|(_, writer)| by_promotion(writer, state).is_gt());
+        let successor = writer.filter(|(_, writer)| compare_by_promotion(writer, state).is_gt());
         let rival =
             writer.filter(|(_, writer)| writer.role == WriteRole::Writer && successor.is_none());
         let is_stage = case.op().owed.is_none();
         let is_newest = case
             .others(id)
-            .all(|(_, other)| by_history(other, state).is_le());
+            .all(|(_, other)| compare_by_history(other, state).is_le());
         let was_writer = is_stage && rival.is_none() && is_newest && case.is_current_writer(target);
         if state.role == WriteRole::Writer {
             // Fencing the current writer begins a planned move.
             let concerns = [Concern::Access, Concern::Fence, Concern::Handover];
-            none_of(case.defects(target, &concerns[..if was_writer { 3 } else { 2 }]))?;
+            refuse_if_any(case.refusals_for(target, &concerns[..if was_writer { 3 } else { 2 }]))?;
             if is_stage && let Some((other, rival)) = rival {
                 hazards.push(Hazard::Ahead {
                     server: case.address(id),
                     by: None,
                 });
-                reasons.push(describe::more(
+                reasons.push(describe::commits_ahead(
                     case,
                     target,
                     surplus(state, rival),
@@ -99,7 +99,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
                 .push("no other server that answers is a writer".to_owned()),
         }
 
-        rejoin(case, target, successor.or(rival), &mut plan);
+        plan_count_and_follow(case, target, successor.or(rival), &mut plan);
     }
 
     if case.needs_approval(&hazards) {
@@ -131,11 +131,12 @@ pub(super) fn is_target(case: Case<'_>, id: ServerId) -> bool {
         .owed
         .as_ref()
         .and_then(|owed| owed.server.as_ref());
-    case.is_own(id) && only.is_none_or(|only| *only == case.op().nodes[id].target.address)
+    case.is_in_requested_region(id)
+        && only.is_none_or(|only| *only == case.op().nodes[id].target.address)
 }
 
 /// The newest primary that the call is not about. For an obligation, it must have the promotion.
-pub(super) fn writer(case: Case<'_>) -> Option<Reachable<'_>> {
+pub(super) fn newest_other_primary(case: Case<'_>) -> Option<Reachable<'_>> {
     let promotion = case.op().owed.as_ref().and_then(|owed| owed.promotion);
     let primaries = case
         .snapshot
@@ -174,7 +175,7 @@ pub(super) fn exemption(
 
     let is_successor = |writer: &ReportedState| match owed.promotion {
         Some(promotion) => !writer.predates(promotion),
-        None => by_history(writer, state).is_gt(),
+        None => compare_by_history(writer, state).is_gt(),
     };
     let successor_writes =
         writer.is_some_and(|(_, writer)| writer.role == WriteRole::Writer && is_successor(writer));
@@ -188,7 +189,7 @@ pub(super) fn exemption(
 
 /// Adds the step that counts the commits that only this server has, and makes the server follow
 /// `writer` if there are none.
-pub(super) fn rejoin(
+pub(super) fn plan_count_and_follow(
     case: Case<'_>,
     (id, state): Reachable<'_>,
     writer: Option<Reachable<'_>>,
@@ -196,7 +197,7 @@ pub(super) fn rejoin(
 ) {
     // Nothing is measured against a primary that was replaced, or against a fenced one that has not
     // replaced this server.
-    let writer = writer.filter(|(_, writer)| match by_promotion(writer, state) {
+    let writer = writer.filter(|(_, writer)| match compare_by_promotion(writer, state) {
         Ordering::Greater => {
             let is_superseded = case
                 .op()
@@ -206,7 +207,7 @@ pub(super) fn rejoin(
                 && case
                     .snapshot
                     .reachable()
-                    .all(|(_, other)| by_promotion(writer, other).is_ge())
+                    .all(|(_, other)| compare_by_promotion(writer, other).is_ge())
         }
         Ordering::Equal => writer.role == WriteRole::Writer,
         Ordering::Less => false,
@@ -217,7 +218,7 @@ pub(super) fn rejoin(
         return;
     }
 
-    match cut(case, state, writer) {
+    match cut_to_count_against(case, state, writer) {
         Some(cut) => plan.steps.push(Step::Count {
             server: id,
             against: Some(cut),
@@ -235,7 +236,7 @@ pub(super) fn rejoin(
 }
 
 /// What the commits that only this server has are counted against, if anything.
-pub(super) fn cut(
+pub(super) fn cut_to_count_against(
     case: Case<'_>,
     state: &ReportedState,
     writer: Option<Reachable<'_>>,

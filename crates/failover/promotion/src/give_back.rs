@@ -4,7 +4,7 @@
 use super::provider;
 use super::request::{Case, Request};
 use super::snapshot::{Reachable, ServerId, Snapshot, WriteRole};
-use crate::compare_histories::{Surplus, by_history, by_promotion, surplus};
+use crate::compare_histories::{Surplus, compare_by_history, compare_by_promotion, surplus};
 
 /// The servers whose applications this execution has shut out, and that no promotion has replaced.
 pub fn shut_out(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
@@ -16,7 +16,7 @@ pub fn shut_out(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
             .is_some_and(|fence| fence.region == case.region(*id));
         let is_replaced = case
             .others(*id)
-            .any(|(_, other)| by_promotion(other, state).is_gt());
+            .any(|(_, other)| compare_by_promotion(other, state).is_gt());
         case.has_fenced_writer(state)
             && is_own
             && !is_replaced
@@ -59,8 +59,8 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
     for (other, state) in case.others(id) {
         let name = case.name(other);
         if state.role == WriteRole::Writer
-            || by_history(state, writer).is_gt()
-            || (case.is_own(other) && state.is_primary())
+            || compare_by_history(state, writer).is_gt()
+            || (case.is_in_requested_region(other) && state.is_primary())
         {
             return Err(format!("{name} was promoted"));
         }
@@ -70,8 +70,8 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
         }
 
         let is_beyond =
-            by_promotion(state, writer).is_eq() && surplus(state, writer) != Surplus::None;
-        if is_beyond && case.is_own(other) {
+            compare_by_promotion(state, writer).is_eq() && surplus(state, writer) != Surplus::None;
+        if is_beyond && case.is_in_requested_region(other) {
             return Err(format!("{name} has commits that {} lacks", case.name(id)));
         }
     }
@@ -98,7 +98,7 @@ pub fn may_resume(
     }
 
     let may_lead = |(id, state): &Reachable<'_>| {
-        state.role == WriteRole::Writer || (case.is_own(*id) && state.is_primary())
+        state.role == WriteRole::Writer || (case.is_in_requested_region(*id) && state.is_primary())
     };
     if let Some((id, _)) = case.others(retired).find(may_lead) {
         return Err(format!("{} was promoted", case.name(id)));
@@ -109,7 +109,9 @@ pub fn may_resume(
         .ok()
         .and_then(|(_, state)| state.record.as_ref());
     if fence.is_some_and(|fence| {
-        fence.is_fence() && case.wrote(fence) && fence.region == case.region(retired)
+        fence.is_fence()
+            && case.is_from_this_execution(fence)
+            && fence.region == case.region(retired)
     }) {
         Ok(())
     } else {

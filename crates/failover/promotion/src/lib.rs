@@ -127,10 +127,12 @@ fn decide(case: Case<'_>) -> Result<Planned, Obstacle> {
         _ if has_asked_cloud => cloud::complete(case),
         _ if op.spanning_patroni().is_some() => patroni_switchover::assess(case),
         (DatabaseRole::Writer, Act::Apply) => promote::assess(case),
-        (DatabaseRole::Reader, Act::Apply) => provider::reader(case, fencing::assess(case)),
-        (DatabaseRole::Writer, Act::Observe) => unknown_outcome::writer(case),
+        (DatabaseRole::Reader, Act::Apply) => {
+            provider::add_provider_fence(case, fencing::assess(case))
+        }
+        (DatabaseRole::Writer, Act::Observe) => unknown_outcome::assess_writer(case),
         (DatabaseRole::Reader, Act::Observe) => {
-            provider::reader(case, unknown_outcome::reader(case))
+            provider::add_provider_fence(case, unknown_outcome::assess_reader(case))
         }
     }
 }
@@ -172,13 +174,13 @@ pub fn candidate(snapshot: &Snapshot, request: &Request<'_>) -> Option<ServerId>
 pub fn promoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<Promoted> {
     let case = Case { snapshot, request };
     let candidate @ (_, state) = case.candidate().ok()?;
-    let Some(record) = case.promotion_of(candidate) else {
+    let Some(record) = case.promotion_by_this_execution(candidate) else {
         // Only an attempt may decide which servers to fence, because it asks for the approvals.
         return (request.act == Act::Observe && state.role == WriteRole::Writer)
             .then(Promoted::default);
     };
 
-    let unfenced = unknown_outcome::unfenced(case, state)
+    let unfenced = unknown_outcome::recorded_unfenced(case, state)
         .into_iter()
         .map(|id| request.op.nodes[id].target.address.clone());
     let Notes {

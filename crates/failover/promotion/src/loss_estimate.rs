@@ -109,8 +109,8 @@ pub(super) fn estimate(
     let before = |age: Duration| now.saturating_sub(age).unwrap_or(now);
     let standbys = case.snapshot.reachable().map(|(_, state)| state);
     let standbys = standbys.filter(|state| !state.is_primary() && state.timeline() == timeline);
-    let standbys =
-        standbys.filter(|state| crate::compare_histories::by_promotion(state, candidate).is_eq());
+    let standbys = standbys
+        .filter(|state| crate::compare_histories::compare_by_promotion(state, candidate).is_eq());
 
     // A cascading standby's stream says nothing about the writer.
     let streams = standbys

@@ -8,7 +8,7 @@
 use pointsman_workflow::{Act, DatabaseRole, Hazard, RetryAdvice};
 
 use super::loss::KnownLoss;
-use super::request::{Case, none_of};
+use super::request::{Case, refuse_if_any};
 use super::snapshot::{Concern, Log, Reachable, WriteRole};
 use super::verdict::{Admission, AttemptPlan, Awaited, How, Obstacle, Planned, Step};
 use crate::patroni_members::{Member, Next};
@@ -19,7 +19,11 @@ pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
         return reader(case);
     }
 
-    let own = || case.snapshot.reachable().filter(|(id, _)| case.is_own(*id));
+    let own = || {
+        case.snapshot
+            .reachable()
+            .filter(|(id, _)| case.is_in_requested_region(*id))
+    };
     if own().next().is_none() {
         case.candidate()?;
     }
@@ -52,7 +56,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
         .any(|step| matches!(step, Step::Switchover { .. }));
     match members.next(&case.op().region, |member| server(member).is_some()) {
         Next::Leads(member) => match server(member).filter(|(_, state)| state.is_primary()) {
-            Some(leader) if case.request.act == Act::Observe => unknown_outcome::promoted(case, leader),
+            Some(leader) if case.request.act == Act::Observe => unknown_outcome::verify_promotion(case, leader),
             Some(leader) => admit(case, leader, member, asked),
             None => wait(format!("Patroni has yet to promote {}", member.name)),
         },
@@ -71,7 +75,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
                 return wait(format!("{} still has the leader key; Patroni replaces a lost leader after its `ttl`", leader.name));
             };
 
-            none_of([old, new].into_iter().flat_map(|one| case.defects(one, &[Concern::Access, Concern::Promotion])).collect())?;
+            refuse_if_any([old, new].into_iter().flat_map(|one| case.refusals_for(one, &[Concern::Access, Concern::Promotion])).collect())?;
             if let Some(why) = &new.1.stalled {
                 let why = format!("{} receives nothing from {}: {why}", candidate.name, leader.name);
                 return Err(Obstacle::Wait { awaited: Awaited::Stream(new.0), why });
@@ -105,10 +109,9 @@ fn switched(case: Case<'_>, (id, _): Reachable<'_>) -> How {
 
 /// The primary in another region that holds the leader key.
 fn leader_elsewhere(case: Case<'_>) -> Option<Reachable<'_>> {
-    let leaders = case
-        .snapshot
-        .reachable()
-        .filter(|(id, state)| state.is_primary() && state.chosen && !case.is_own(*id));
+    let leaders = case.snapshot.reachable().filter(|(id, state)| {
+        state.is_primary() && state.chosen && !case.is_in_requested_region(*id)
+    });
     leaders.max_by_key(|(_, state)| state.timeline())
 }
 
@@ -118,7 +121,7 @@ fn admit(
     member: &Member,
     asked: bool,
 ) -> Result<Planned, Obstacle> {
-    none_of(case.defects(leader, &[Concern::Access]))?;
+    refuse_if_any(case.refusals_for(leader, &[Concern::Access]))?;
     let before = case
         .op()
         .writer_log
@@ -169,7 +172,7 @@ fn reader(case: Case<'_>) -> Result<Planned, Obstacle> {
     let own = || {
         case.snapshot
             .reachable()
-            .filter(|(id, state)| case.is_own(*id) && state.is_primary())
+            .filter(|(id, state)| case.is_in_requested_region(*id) && state.is_primary())
     };
     let leader = leader_elsewhere(case)
         .filter(|(_, leader)| own().all(|(_, own)| own.timeline() <= leader.timeline()));
@@ -194,7 +197,7 @@ fn reader(case: Case<'_>) -> Result<Planned, Obstacle> {
             ));
         }
 
-        none_of(case.defects(server, &[Concern::Access, Concern::Fence]))?;
+        refuse_if_any(case.refusals_for(server, &[Concern::Access, Concern::Fence]))?;
         plan.steps.push(Step::Fence {
             server: id,
             record: false,
@@ -202,7 +205,10 @@ fn reader(case: Case<'_>) -> Result<Planned, Obstacle> {
         });
     }
 
-    let absent = case.snapshot.absent().filter(|(id, _)| case.is_own(*id));
+    let absent = case
+        .snapshot
+        .absent()
+        .filter(|(id, _)| case.is_in_requested_region(*id));
     plan.remarks.extend(
         absent.map(|(id, _)| format!("{} does not answer, and is left to Patroni", case.name(id))),
     );

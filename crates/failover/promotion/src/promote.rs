@@ -14,13 +14,14 @@ use pointsman_workflow::{DatabaseOp, Hazard, RetryAdvice, WriterHealth};
 use super::durability::Forecast;
 use super::provider::Transfer;
 use super::question::{self, Prospect};
-use super::request::{Case, Request, none_of};
+use super::request::{Case, Request, refuse_if_any};
 use super::snapshot::{Concern, Defect, Log, Reachable, ReportedState, ServerId, WriteRole};
 use super::verdict::{
     Admission, AttemptPlan, Awaited, ChangeRefusal, Commits, How, Obstacle, Planned, Step,
 };
 use crate::compare_histories::{
-    Surplus, by_promotion, has_all_of, lags_behind, may_have_received, newest, surplus,
+    Surplus, compare_by_promotion, has_all_commits_of, may_have_unreplayed_promotion, newest,
+    only_lags_behind, surplus,
 };
 use crate::loss_estimate::{Estimate, estimate};
 use crate::unreachable_writer::UnreachableRisks;
@@ -53,16 +54,20 @@ enum Relation {
 
 fn relation(case: Case<'_>, server: &ReportedState, candidate: &ReportedState) -> Relation {
     match (
-        by_promotion(server, candidate),
+        compare_by_promotion(server, candidate),
         server.timeline().cmp(&candidate.timeline()),
     ) {
-        (Ordering::Less, timelines) if may_have_received(server, candidate) => match timelines {
-            Ordering::Less => Relation::Older,
-            Ordering::Equal => Relation::Peer,
-            Ordering::Greater => Relation::Newer,
-        },
+        (Ordering::Less, timelines) if may_have_unreplayed_promotion(server, candidate) => {
+            match timelines {
+                Ordering::Less => Relation::Older,
+                Ordering::Equal => Relation::Peer,
+                Ordering::Greater => Relation::Newer,
+            }
+        }
         (Ordering::Less, _) => Relation::Replaced,
-        (Ordering::Greater, _) if lags_behind(case.snapshot, candidate, server) => Relation::Peer,
+        (Ordering::Greater, _) if only_lags_behind(case.snapshot, candidate, server) => {
+            Relation::Peer
+        }
         (Ordering::Equal, Ordering::Less) => Relation::Older,
         (Ordering::Equal, Ordering::Equal) => Relation::Peer,
         (Ordering::Greater, _) | (Ordering::Equal, Ordering::Greater) => Relation::Newer,
@@ -75,7 +80,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
     no_gap(case, candidate)?;
     let lineup = Lineup::of(case, candidate)?;
     let unseen = lineup.unseen()?;
-    none_of(lineup.defects())?;
+    refuse_if_any(lineup.defects())?;
     lineup.fences_hold()?;
     lineup.replicates()?;
 
@@ -156,7 +161,7 @@ fn prospect(case: Case<'_>, other: Reachable<'_>) -> Prospect {
         no_gap(case, other)?;
         let lineup = Lineup::of(case, other)?;
         lineup.unseen()?;
-        none_of(lineup.defects())?;
+        refuse_if_any(lineup.defects())?;
         lineup.replicates()?;
         Ok(lineup
             .ahead
@@ -230,10 +235,10 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Obs
         }
     }
 
-    none_of(
+    refuse_if_any(
         case.snapshot
             .reachable()
-            .flat_map(|server| case.defects(server, &[Concern::Cluster]))
+            .flat_map(|server| case.refusals_for(server, &[Concern::Cluster]))
             .collect(),
     )
 }
@@ -273,7 +278,8 @@ impl<'a> Lineup<'a> {
             ahead: Vec::new(),
             transfer: Transfer::NotNeeded,
         };
-        if let Some((writer, _)) = source.filter(|(writer, _)| case.is_own(*writer)) {
+        if let Some((writer, _)) = source.filter(|(writer, _)| case.is_in_requested_region(*writer))
+        {
             let why = format!(
                 "{} is the writer, and this execution was planned with another server there: \
                  cancel it, and run the workflow again",
@@ -365,7 +371,7 @@ impl<'a> Lineup<'a> {
 
         // Positions on different histories cannot show that nothing is lost, or how much with a
         // later promotion.
-        let is_incomparable = beyond == Surplus::None || by_promotion(server, own).is_gt();
+        let is_incomparable = beyond == Surplus::None || compare_by_promotion(server, own).is_gt();
         let diverged = if is_incomparable && matches!(own.log, Log::Wal { .. }) {
             Surplus::Unknown
         } else {
@@ -397,7 +403,9 @@ impl<'a> Lineup<'a> {
                     (true, false) => apart(),
                 }
             }
-            Relation::Newer if by_promotion(server, own).is_gt() && (writes || !head_writes) => {
+            Relation::Newer
+                if compare_by_promotion(server, own).is_gt() && (writes || !head_writes) =>
+            {
                 refuse(
                     format!(
                         "{name} has a later promotion in its history, which {new} has not followed \
@@ -433,8 +441,8 @@ impl<'a> Lineup<'a> {
         let is_doubtful = |log: &WriterLog| {
             log.was_rewound() || (heads.is_primary() && log.timeline > heads.timeline())
         };
-        let is_demoted =
-            self.case.declaration(standby.0).is_some() && has_all_of(self.candidate.1, state);
+        let is_demoted = self.case.declaration(standby.0).is_some()
+            && has_all_commits_of(self.candidate.1, state);
         let may_follow_absent = |one: Reachable<'_>| {
             heads.is_primary()
                 && !self.case.all_answer()
@@ -447,12 +455,14 @@ impl<'a> Lineup<'a> {
             && (may_follow_absent(standby)
                 || [standby, self.candidate]
                     .into_iter()
-                    .any(|one| self.case.detachment(one, head).is_some()))
+                    .any(|one| self.case.replication_break(one, head).is_some()))
     }
 
     /// Whether this execution has promoted the candidate and recorded that.
     fn is_completed(&self) -> bool {
-        self.case.promotion_of(self.candidate).is_some()
+        self.case
+            .promotion_by_this_execution(self.candidate)
+            .is_some()
     }
 
     /// The current writer, if it answers and is another server than the candidate.
@@ -460,7 +470,7 @@ impl<'a> Lineup<'a> {
         let case = self.case;
         let (id, own) = self.candidate;
         let fenced_for_it =
-            |old: &Reachable<'_>| case.is_last_fenced(*old) && has_all_of(own, old.1);
+            |old: &Reachable<'_>| case.is_last_fenced(*old) && has_all_commits_of(own, old.1);
         match self.source {
             Some(source) => {
                 // A candidate with commits that the source lacks may have got them from a server
@@ -529,7 +539,7 @@ impl<'a> Lineup<'a> {
     /// The source, if the candidate has yet to get some of its commits, or may have to.
     fn pending(&self) -> Option<Reachable<'a>> {
         self.handover()
-            .filter(|(_, source)| !has_all_of(self.candidate.1, source))
+            .filter(|(_, source)| !has_all_commits_of(self.candidate.1, source))
     }
 
     fn primaries(&self) -> impl Iterator<Item = Reachable<'a>> {
@@ -555,13 +565,14 @@ impl<'a> Lineup<'a> {
 
     fn defects(&self) -> Vec<ChangeRefusal> {
         let case = self.case;
-        let mut refusals = case.defects(self.candidate, &[Concern::Access, Concern::Promotion]);
+        let mut refusals =
+            case.refusals_for(self.candidate, &[Concern::Access, Concern::Promotion]);
         let pending = self.pending().map(|(id, _)| id);
         for server in self
             .primaries()
             .filter(|(id, state)| state.role == WriteRole::Writer || pending == Some(*id))
         {
-            refusals.extend(case.defects(server, &[Concern::Access, Concern::Fence]));
+            refusals.extend(case.refusals_for(server, &[Concern::Access, Concern::Fence]));
         }
 
         // While the writer works, a move that cannot succeed is not worth the outage.
@@ -582,7 +593,7 @@ impl<'a> Lineup<'a> {
             refusals.extend(
                 [writer, self.candidate]
                     .into_iter()
-                    .flat_map(|one| case.defects(one, &[Concern::Handover])),
+                    .flat_map(|one| case.refusals_for(one, &[Concern::Handover])),
             );
         }
 
@@ -632,7 +643,7 @@ impl<'a> Lineup<'a> {
         let Some((source, state)) = self.pending() else {
             return Ok(());
         };
-        let Some((id, why)) = case.detachment(self.candidate, source) else {
+        let Some((id, why)) = case.replication_break(self.candidate, source) else {
             return Ok(());
         };
 
@@ -743,7 +754,7 @@ impl<'a> Lineup<'a> {
         }));
         if self.is_completed() {
             // A new admission replaces the record, and with it the list of unfenced servers.
-            let recorded = unknown_outcome::unfenced(case, own);
+            let recorded = unknown_outcome::recorded_unfenced(case, own);
             plan.unfenced.retain(|id| is_new && !recorded.contains(id));
             plan.unfenced.extend(recorded);
             let is_absent = |id: &ServerId| {
@@ -760,7 +771,12 @@ impl<'a> Lineup<'a> {
             .filter(|(other, _)| retiring != Some(*other))
         {
             if !is_new {
-                fencing::rejoin(case, (other, state), Some(self.candidate), &mut plan);
+                fencing::plan_count_and_follow(
+                    case,
+                    (other, state),
+                    Some(self.candidate),
+                    &mut plan,
+                );
             } else if self.is_ahead(other) || !matches!(state.log, Log::Wal { .. }) {
                 plan.steps.push(Step::Count {
                     server: other,
@@ -770,7 +786,7 @@ impl<'a> Lineup<'a> {
                 plan.steps.push(Step::Follow(other));
             } else if state.is_primary() {
                 // An earlier promotion has replaced it, and counts its commits.
-                fencing::rejoin(
+                fencing::plan_count_and_follow(
                     case,
                     (other, state),
                     self.source.or(Some(self.candidate)),
@@ -788,7 +804,7 @@ impl<'a> Lineup<'a> {
         let accepted = self
             .ahead
             .iter()
-            .map(|(server, surplus)| describe::more(case, *server, *surplus, &new));
+            .map(|(server, surplus)| describe::commits_ahead(case, *server, *surplus, &new));
         plan.remarks
             .extend(accepted.map(|what| format!("approved: {what}")));
         if unseen
@@ -863,14 +879,14 @@ impl<'a> Lineup<'a> {
             unseen
                 .suspects
                 .iter()
-                .filter_map(|suspect| case.provider_fence(*suspect, Some(id))),
+                .filter_map(|suspect| case.provider_fence_step(*suspect, Some(id))),
         );
         steps
     }
 
     fn how(&self) -> How {
         let own = self.candidate.1;
-        let is_proven = |(_, writer): Reachable<'_>| has_all_of(own, writer);
+        let is_proven = |(_, writer): Reachable<'_>| has_all_commits_of(own, writer);
         match own.record.as_ref() {
             Some(record) if self.is_completed() && record.key == self.case.request.key => {
                 How::Earlier

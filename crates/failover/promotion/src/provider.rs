@@ -12,7 +12,7 @@
 mod replaced;
 mod transfer;
 
-pub(crate) use replaced::reader;
+pub(crate) use replaced::add_provider_fence;
 pub use replaced::{Rejoin, rejoin, repointing};
 pub use transfer::demoted;
-pub(crate) use transfer::{Transfer, may_be_promoted, settled};
+pub(crate) use transfer::{Transfer, may_be_promoted, wait_for_declared_role};

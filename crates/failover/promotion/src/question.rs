@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::show_span;
 
-use super::describe::{more, stream};
+use super::describe::{commits_ahead, connection};
 use super::durability::Forecast;
 use super::loss::{amount, lsn, whole_seconds};
 use super::request::Case;
@@ -44,7 +44,7 @@ pub(super) fn promotion(
         unseen
             .connected
             .iter()
-            .map(|(id, connected)| stream(case, *id, connected)),
+            .map(|(id, connected)| connection(case, *id, connected)),
     );
     if let Some(fence) = candidate.record.as_ref().filter(|record| record.is_fence()) {
         let region = &fence.region;
@@ -64,12 +64,12 @@ pub(super) fn promotion(
     text.extend(
         ahead
             .iter()
-            .map(|(server, surplus)| format!("{}.", more(case, *server, *surplus, &new))),
+            .map(|(server, surplus)| format!("{}.", commits_ahead(case, *server, *surplus, &new))),
     );
     let is_better = |((other, state), surplus): &&(Reachable<'_>, Surplus)| {
         state.role == WriteRole::Standby
             && matches!(surplus, Surplus::Known(_))
-            && !case.is_own(*other)
+            && !case.is_in_requested_region(*other)
     };
     let best = ahead
         .iter()
@@ -141,7 +141,7 @@ fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<Str
         return text;
     };
 
-    text.push(if unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
+    text.push(if unseen.guarded && !absent().any(|(id, _)| case.is_in_requested_region(id)) {
         format!("Its guard stops it before {new} is promoted.")
     } else if absent().all(|(_, absence)| absence.stuck.is_some()) {
         "Stop that server first if you can, because some commits may still succeed there, and they \

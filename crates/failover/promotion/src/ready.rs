@@ -103,7 +103,7 @@ pub fn readiness(
             Concern::Readiness,
         ];
         found.refusals(
-            case.defects(writer, &concerns[..if spans { 3 } else { 5 }]),
+            case.refusals_for(writer, &concerns[..if spans { 3 } else { 5 }]),
             true,
             None,
         );
@@ -119,8 +119,12 @@ pub fn readiness(
         // The other servers of a region take over only if its candidate cannot.
         let stops = writer_region != Some(region) && candidate(case, region) == Some(id);
         let to = Some(region.to_owned());
-        found.refusals(case.defects(server, &[Concern::Cluster]), true, None);
-        found.refusals(case.defects(server, &[Concern::Access]), stops, to.clone());
+        found.refusals(case.refusals_for(server, &[Concern::Cluster]), true, None);
+        found.refusals(
+            case.refusals_for(server, &[Concern::Access]),
+            stops,
+            to.clone(),
+        );
         if stops {
             found.verdict(move_to(snapshot, op, id), &case.name(id), to.clone());
         }
@@ -133,7 +137,7 @@ pub fn readiness(
 
         let concerns = [Concern::Promotion, Concern::Handover, Concern::Readiness];
         found.refusals(
-            case.defects(server, &concerns[if state.is_primary() { 2 } else { 0 }..]),
+            case.refusals_for(server, &concerns[if state.is_primary() { 2 } else { 0 }..]),
             stops,
             to.clone(),
         );
@@ -150,7 +154,7 @@ pub fn readiness(
     }
 
     for server in snapshot.reachable() {
-        found.refusals(case.defects(server, &[Concern::Note]), false, None);
+        found.refusals(case.refusals_for(server, &[Concern::Note]), false, None);
     }
 
     for id in 0..snapshot.declarations.len() {

@@ -19,7 +19,7 @@ use super::request::{Case, Request};
 use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
 use super::timelines::Kinship;
 use super::verdict::{AttemptVerdict, Obstacle};
-use crate::compare_histories::{Surplus, by_promotion, surplus};
+use crate::compare_histories::{Surplus, compare_by_promotion, surplus};
 use crate::fencing;
 
 /// The state of the server's data directory and process.
@@ -148,7 +148,7 @@ pub fn source(
         .is_some_and(|promotion| state.predates(promotion))
         || snapshot
             .reachable()
-            .any(|(_, other)| by_promotion(other, state).is_gt());
+            .any(|(_, other)| compare_by_promotion(other, state).is_gt());
     if is_replaced {
         return refuse(format!(
             "{writer_name} accepts writes, but a later promotion has replaced it"
@@ -234,7 +234,7 @@ pub fn cut(
     writer: ServerId,
 ) -> Option<TookOver> {
     let writer = (writer, snapshot.state(writer)?);
-    fencing::cut(
+    fencing::cut_to_count_against(
         Case { snapshot, request },
         snapshot.state(id)?,
         Some(writer),
@@ -275,7 +275,7 @@ pub fn method(
     };
 
     let has_only_fallen_behind = !own.is_primary()
-        && by_promotion(own, state).is_eq()
+        && compare_by_promotion(own, state).is_eq()
         && surplus(own, state) == Surplus::None;
     let lost = comparison.counted.unwrap_or(Counted {
         transactions: 0,

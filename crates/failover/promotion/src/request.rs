@@ -72,12 +72,12 @@ impl<'a> Case<'a> {
     }
 
     /// Whether a server is in the region that the call is about.
-    pub fn is_own(self, id: ServerId) -> bool {
+    pub fn is_in_requested_region(self, id: ServerId) -> bool {
         self.region(id) == self.op().region
     }
 
     /// Whether this execution has written a record.
-    pub fn wrote(self, record: &FenceRecord) -> bool {
+    pub fn is_from_this_execution(self, record: &FenceRecord) -> bool {
         record.is_of(self.request.key)
     }
 
@@ -97,7 +97,8 @@ impl<'a> Case<'a> {
     pub fn candidate(self) -> Result<Reachable<'a>, Obstacle> {
         let op = self.op();
         let is_meant = |id: ServerId| {
-            self.is_own(id) && (op.patroni().is_some() || op.candidate() == Some(&op.nodes[id]))
+            self.is_in_requested_region(id)
+                && (op.patroni().is_some() || op.candidate() == Some(&op.nodes[id]))
         };
         if let Some((id, absence)) = self.snapshot.absent().find(|(id, _)| is_meant(*id)) {
             return Err(self.unreachable(id, absence));
@@ -153,7 +154,11 @@ impl<'a> Case<'a> {
     }
 
     /// The defects of a server with any of these concerns.
-    pub fn defects(self, (id, state): Reachable<'_>, concerns: &[Concern]) -> Vec<ChangeRefusal> {
+    pub fn refusals_for(
+        self,
+        (id, state): Reachable<'_>,
+        concerns: &[Concern],
+    ) -> Vec<ChangeRefusal> {
         let defects = state
             .defects
             .iter()
@@ -198,7 +203,7 @@ impl<'a> Case<'a> {
 }
 
 /// Refuses if the list is not empty.
-pub(super) fn none_of(refusals: Vec<ChangeRefusal>) -> Result<(), Obstacle> {
+pub(super) fn refuse_if_any(refusals: Vec<ChangeRefusal>) -> Result<(), Obstacle> {
     if refusals.is_empty() {
         Ok(())
     } else {
@@ -209,7 +214,7 @@ pub(super) fn none_of(refusals: Vec<ChangeRefusal>) -> Result<(), Obstacle> {
 impl Case<'_> {
     /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none
     /// is known.
-    pub fn detachment(
+    pub fn replication_break(
         self,
         standby: Reachable<'_>,
         primary: ServerId,
@@ -229,7 +234,7 @@ impl Case<'_> {
         let fence = state
             .record
             .as_ref()
-            .filter(|record| record.is_fence() && self.wrote(record));
+            .filter(|record| record.is_fence() && self.is_from_this_execution(record));
         state.is_primary() && fence.is_some_and(|fence| fence.notes.was_writer != Some(false))
     }
 
@@ -237,7 +242,9 @@ impl Case<'_> {
     /// know.
     pub fn has_foreign_fence(self, state: &ReportedState) -> bool {
         let fence = state.record.as_ref().filter(|record| record.is_fence());
-        fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
+        fence.is_some_and(|fence| {
+            !self.is_from_this_execution(fence) || fence.notes.was_writer == Some(false)
+        })
     }
 
     /// Whether a server that does not answer, and is not in `region`, was the last one that the
@@ -250,7 +257,7 @@ impl Case<'_> {
         // An operation reorders the servers of its own region.
         let may_be_last = |id: ServerId| {
             id == last
-                || (self.is_own(id)
+                || (self.is_in_requested_region(id)
                     && self
                         .op()
                         .nodes
@@ -323,7 +330,7 @@ impl<'a> Case<'a> {
     }
 
     /// That declaration, or why it cannot be changed.
-    pub fn changeable(self, id: ServerId) -> Result<&'a Declaration, String> {
+    pub fn changeable_declaration(self, id: ServerId) -> Result<&'a Declaration, String> {
         let declared = self
             .snapshot
             .declarations
@@ -334,7 +341,7 @@ impl<'a> Case<'a> {
     }
 
     /// The step that has the provider fence a server, if that is needed and possible.
-    pub fn provider_fence(self, id: ServerId, writer: Option<ServerId>) -> Option<Step> {
+    pub fn provider_fence_step(self, id: ServerId, writer: Option<ServerId>) -> Option<Step> {
         // A demotion that was overtaken by a forced promotion has left a source that the server
         // must not follow.
         let is_primary = self
@@ -342,7 +349,7 @@ impl<'a> Case<'a> {
             .state(id)
             .is_some_and(ReportedState::is_primary);
         let own = self
-            .changeable(id)
+            .changeable_declaration(id)
             .ok()
             .filter(|own| own.is_primary() || (is_primary && !own.is_fenced()))?;
 

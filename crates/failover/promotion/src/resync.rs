@@ -167,7 +167,7 @@ pub fn targets(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
             .is_some_and(|state| state.role == WriteRole::Writer)
     };
     (0..snapshot.servers.len())
-        .filter(|id| case.is_own(*id) && !writes(*id))
+        .filter(|id| case.is_in_requested_region(*id) && !writes(*id))
         .collect()
 }
 
@@ -192,7 +192,7 @@ pub fn next(
     let first = targets
         .first()
         .copied()
-        .or((0..snapshot.servers.len()).find(|id| case.is_own(*id)));
+        .or((0..snapshot.servers.len()).find(|id| case.is_in_requested_region(*id)));
     let writer = source(snapshot, request, first.ok_or_else(no_server)?)?;
     let state = snapshot.state(writer).ok_or_else(no_server)?;
 

@@ -9,7 +9,7 @@ use pointsman_config::{HostPort, SentinelOptions};
 use pointsman_workflow::DatabaseOp;
 
 use super::snapshot::{Concern, Defect, ReportedState, ServerId, Snapshot, WriteRole};
-use crate::compare_histories::by_promotion;
+use crate::compare_histories::compare_by_promotion;
 
 /// What one Sentinel reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -166,7 +166,7 @@ fn is_replaced(snapshot: &Snapshot, op: &DatabaseOp, state: &ReportedState) -> b
         .is_some_and(|promotion| state.predates(promotion))
         || snapshot
             .reachable()
-            .any(|(_, other)| by_promotion(other, state).is_gt())
+            .any(|(_, other)| compare_by_promotion(other, state).is_gt())
 }
 
 /// The server that its region's Sentinels should monitor: the only writer, unless a promotion has

@@ -11,13 +11,13 @@ use crate::compare_histories::{Surplus, surplus};
 use crate::fencing;
 use crate::fencing::is_target;
 
-pub(super) fn writer(case: Case<'_>) -> Result<Planned, Obstacle> {
+pub(super) fn assess_writer(case: Case<'_>) -> Result<Planned, Obstacle> {
     let candidate @ (id, state) = case.candidate()?;
     let name = case.name(id);
     idle(case, candidate)?;
-    provider::settled(case, candidate)?;
+    provider::wait_for_declared_role(case, candidate)?;
     if state.role == WriteRole::Writer {
-        return promoted(case, candidate);
+        return verify_promotion(case, candidate);
     }
 
     if !state.is_primary() && state.chosen {
@@ -61,7 +61,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<Planned, Obstacle> {
 }
 
 /// Checks whether every step of a promotion is complete on a server that accepts writes.
-pub(super) fn promoted(
+pub(super) fn verify_promotion(
     case: Case<'_>,
     writer @ (id, state): Reachable<'_>,
 ) -> Result<Planned, Obstacle> {
@@ -100,10 +100,10 @@ pub(super) fn promoted(
         ..AttemptPlan::default()
     };
     if case.op().spanning_patroni().is_none() {
-        plan.unfenced = unfenced(case, state);
+        plan.unfenced = recorded_unfenced(case, state);
         for other in case.others(id) {
             follows(case, other, writer)?;
-            fencing::rejoin(case, other, Some(writer), &mut plan);
+            fencing::plan_count_and_follow(case, other, Some(writer), &mut plan);
         }
         provider::Transfer::owe_fences(case, &mut plan);
     }
@@ -111,12 +111,12 @@ pub(super) fn promoted(
     Ok(Planned::Already(plan))
 }
 
-pub(super) fn reader(case: Case<'_>) -> Result<Planned, Obstacle> {
+pub(super) fn assess_reader(case: Case<'_>) -> Result<Planned, Obstacle> {
     if let Some((id, absence)) = case.snapshot.absent().find(|(id, _)| is_target(case, *id)) {
         return Err(case.unreachable(id, absence));
     }
 
-    let writer = fencing::writer(case);
+    let writer = fencing::newest_other_primary(case);
     let mut plan = AttemptPlan {
         writer: writer.map(|(id, _)| id),
         ..AttemptPlan::default()
@@ -135,14 +135,14 @@ pub(super) fn reader(case: Case<'_>) -> Result<Planned, Obstacle> {
         }
         let writer = writer.filter(|(_, writer)| writer.role == WriteRole::Writer);
         writer.map_or(Ok(()), |writer| follows(case, target, writer))?;
-        fencing::rejoin(case, target, writer, &mut plan);
+        fencing::plan_count_and_follow(case, target, writer, &mut plan);
     }
 
     Ok(Planned::Already(plan))
 }
 
 /// The servers that the promotion in a server's record could not fence.
-pub(super) fn unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> {
+pub(super) fn recorded_unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> {
     let Some(record) = &writer.record else {
         return Vec::new();
     };

@@ -81,8 +81,9 @@ impl<'a> UnreachableRisks<'a> {
             return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
         }
 
-        let (within, elsewhere): (Vec<_>, Vec<_>) =
-            absent.clone().partition(|(id, _)| case.is_own(*id));
+        let (within, elsewhere): (Vec<_>, Vec<_>) = absent
+            .clone()
+            .partition(|(id, _)| case.is_in_requested_region(*id));
         if let ([(id, absence), ..], []) = (within.as_slice(), elsewhere.as_slice())
             && !candidate.1.is_primary()
             && (source.is_none() || case.is_outdated(candidate.1))
@@ -244,7 +245,7 @@ impl<'a> UnreachableRisks<'a> {
         let each: Vec<_> = self
             .connected
             .iter()
-            .map(|(id, stream)| describe::stream(case, *id, stream))
+            .map(|(id, stream)| describe::connection(case, *id, stream))
             .collect();
         let why = format!(
             "nobody is promoted while a standby is connected to the old writer: {}",
@@ -260,7 +261,7 @@ impl<'a> UnreachableRisks<'a> {
             .suspects
             .iter()
             .copied()
-            .filter(|id| !case.is_own(*id))
+            .filter(|id| !case.is_in_requested_region(*id))
             .collect();
         regions.dedup_by_key(|id| case.region(*id));
         regions

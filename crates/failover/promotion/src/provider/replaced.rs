@@ -3,7 +3,7 @@
 
 use pointsman_workflow::{Act, RetryAdvice};
 
-use crate::compare_histories::by_promotion;
+use crate::compare_histories::compare_by_promotion;
 use crate::fencing;
 use crate::provider_declaration::ProviderChange;
 use crate::request::{Case, Request};
@@ -12,7 +12,7 @@ use crate::verdict::{AttemptPlan, AttemptVerdict, Obstacle, Planned, Step};
 
 /// Completes the verdict of a `reader` stage or an obligation. A replaced server counts as fenced
 /// only once it is declared as a replica and answers as a standby.
-pub(crate) fn reader(
+pub(crate) fn add_provider_fence(
     case: Case<'_>,
     by_sql: Result<Planned, Obstacle>,
 ) -> Result<Planned, Obstacle> {
@@ -31,7 +31,7 @@ pub(crate) fn reader(
         return by_sql;
     }
 
-    let why = match case.changeable(id) {
+    let why = match case.changeable_declaration(id) {
         Err(why) if !is_declared => {
             format!("the cluster in {} is not fenced: {why}", case.name(id))
         }
@@ -54,7 +54,10 @@ pub(crate) fn reader(
     // It comes first because an SQL fence can fail again and again, as on a full disk.
     plan.steps.splice(
         ..0,
-        case.provider_fence(id, fencing::writer(case).map(|(writer, _)| writer)),
+        case.provider_fence_step(
+            id,
+            fencing::newest_other_primary(case).map(|(writer, _)| writer),
+        ),
     );
     plan.unfenced = vec![id];
     plan.remarks.insert(0, why);
@@ -70,12 +73,12 @@ fn is_replaced(case: Case<'_>, id: ServerId) -> bool {
         .as_ref()
         .filter(|owed| !owed.undone)
         .and_then(|owed| owed.promotion);
-    let writer = fencing::writer(case)
+    let writer = fencing::newest_other_primary(case)
         .map(|(_, state)| state)
         .filter(|state| state.role == WriteRole::Writer);
     match (case.snapshot.state(id), owed) {
         (Some(own), Some(promotion)) => own.predates(promotion),
-        (Some(own), None) => writer.is_some_and(|writer| by_promotion(writer, own).is_gt()),
+        (Some(own), None) => writer.is_some_and(|writer| compare_by_promotion(writer, own).is_gt()),
         (None, Some(promotion)) if op.promoted == Some(promotion) => true,
         (None, _) => writer
             .zip(op.promoted)
@@ -91,7 +94,7 @@ fn is_contained(standby: &ReportedState, writer: &ReportedState) -> bool {
         .as_ref()
         .and_then(|record| record.notes.took_over.as_ref());
     let is_behind =
-        by_promotion(standby, writer).is_eq() && standby.timeline() == writer.timeline();
+        compare_by_promotion(standby, writer).is_eq() && standby.timeline() == writer.timeline();
     let ends_before_fork = cut.is_some_and(|cut| {
         !cut.late
             && cut.timeline == Some(standby.timeline())
@@ -143,19 +146,22 @@ pub fn rejoin(
 
     let refuse =
         |at, why| AttemptVerdict::refuse(format!("{}: {why}", case.name(at)), RetryAdvice::Backoff);
-    let declared = case.changeable(id).map_err(|why| refuse(id, why))?;
-    case.changeable(writer).map_err(|why| refuse(writer, why))?;
+    let declared = case
+        .changeable_declaration(id)
+        .map_err(|why| refuse(id, why))?;
+    case.changeable_declaration(writer)
+        .map_err(|why| refuse(writer, why))?;
 
     // This stage does not hold the cluster, so a primary that no promotion has replaced may be the
     // next writer.
-    if (declared.is_primary() || own.is_primary()) && by_promotion(writers, own).is_le() {
+    if (declared.is_primary() || own.is_primary()) && compare_by_promotion(writers, own).is_le() {
         return Err(refuse(
             id,
             "it is a primary, and no promotion has replaced it".to_owned(),
         ));
     }
 
-    if let Some(Step::Provider(_, fence)) = case.provider_fence(id, Some(writer)) {
+    if let Some(Step::Provider(_, fence)) = case.provider_fence_step(id, Some(writer)) {
         return Ok(Rejoin::Request(fence));
     }
 
@@ -169,7 +175,7 @@ pub fn rejoin(
         return Ok(Rejoin::Rebuild(writer));
     }
 
-    let has_promotion = by_promotion(own, writers).is_eq();
+    let has_promotion = compare_by_promotion(own, writers).is_eq();
     let fork = writers
         .record
         .as_ref()

@@ -35,7 +35,10 @@ fn wait(why: String) -> Obstacle {
 }
 
 /// Waits until the candidate has its declared role.
-pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), Obstacle> {
+pub(crate) fn wait_for_declared_role(
+    case: Case<'_>,
+    (id, state): Reachable<'_>,
+) -> Result<(), Obstacle> {
     let name = case.name(id);
     match case.snapshot.declarations.get(id) {
         Some(Err(why)) if !state.is_primary() => {
@@ -71,7 +74,8 @@ pub(crate) fn settled(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), 
 /// Whether the provider may be about to promote a standby. While the writer is a primary, an
 /// attempt can have asked for that only with an approval.
 pub(crate) fn may_be_promoted(case: Case<'_>, id: ServerId) -> bool {
-    let may_be_forced = case.is_own(id) && case.request.approval.covers(&Hazard::WithoutDemotion);
+    let may_be_forced =
+        case.is_in_requested_region(id) && case.request.approval.covers(&Hazard::WithoutDemotion);
     case.declaration(id)
         .map_or(may_be_forced, Declaration::is_primary)
 }
@@ -142,12 +146,12 @@ impl<'a> Transfer<'a> {
             );
         }
 
-        settled(case, candidate)?;
+        wait_for_declared_role(case, candidate)?;
         for other in case
             .others(id)
             .filter(|(other, state)| !state.is_primary() && may_be_promoted(case, *other))
         {
-            settled(case, other)?;
+            wait_for_declared_role(case, other)?;
         }
 
         if state.is_primary() {
@@ -155,7 +159,7 @@ impl<'a> Transfer<'a> {
         }
 
         let own = case
-            .changeable(id)
+            .changeable_declaration(id)
             .and_then(|own| own.unpromotable.clone().map_or(Ok(own), Err));
         let own = own.map_err(|why| {
             Obstacle::refuse(
@@ -175,7 +179,7 @@ impl<'a> Transfer<'a> {
         successor: &'a Declaration,
     ) -> Result<Self, Obstacle> {
         let name = case.name(writer);
-        let why = match case.changeable(writer) {
+        let why = match case.changeable_declaration(writer) {
             Ok(old) if !old.is_primary() => {
                 return Self::awaited(case, format!("{name} has yet to be shut down"));
             }
@@ -253,7 +257,7 @@ impl<'a> Transfer<'a> {
 
         // A later promotion by hand leaves the fence of an abandoned move as the last record.
         let is_under_way = |it: &&FenceRecord| {
-            it.is_fence() && (case.wrote(it) || it.timeline == state.timeline())
+            it.is_fence() && (case.is_from_this_execution(it) || it.timeline == state.timeline())
         };
         let Some(fence) = state.record.as_ref().filter(is_under_way) else {
             return Ok(Self::Forced);
@@ -338,7 +342,9 @@ impl<'a> Transfer<'a> {
     /// Leaves every other primary to an obligation, which also counts its commits. A provider may
     /// undo an SQL fence.
     pub fn owe_fences(case: Case<'_>, plan: &mut AttemptPlan) {
-        for id in (0..case.snapshot.declarations.len()).filter(|id| !case.is_own(*id)) {
+        for id in
+            (0..case.snapshot.declarations.len()).filter(|id| !case.is_in_requested_region(*id))
+        {
             let is_primary = case
                 .snapshot
                 .state(id)
