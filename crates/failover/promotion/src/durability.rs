@@ -24,6 +24,14 @@ pub(super) struct Forecast {
     pub hazard: Option<Hazard>,
 }
 
+/// How a candidate would work as the writer.
+pub(super) struct Fitness {
+    /// Whether its commits would be acknowledged.
+    pub forecast: Forecast,
+    /// Its defects with [`Concern::Unfit`].
+    pub defects: Vec<Defect>,
+}
+
 impl<'a> Case<'a> {
     /// The record of this execution's promotion of a server.
     pub(super) fn promotion_by_this_execution(

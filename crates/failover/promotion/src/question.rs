@@ -5,10 +5,10 @@ use std::time::Duration;
 use pointsman_base::show_span;
 
 use super::describe::{commits_ahead, connection};
-use super::durability::Forecast;
+use super::durability::Fitness;
 use super::loss::{amount, lsn, whole_seconds};
 use super::request::Case;
-use super::snapshot::{Defect, Log, Reachable, ReportedState, ServerId, WriteRole};
+use super::snapshot::{Log, Reachable, ReportedState, ServerId, WriteRole};
 use crate::compare_histories::Surplus;
 use crate::loss_estimate::{Doubt, Estimate};
 use crate::unreachable_writer::UnreachableRisks;
@@ -20,7 +20,7 @@ pub(super) fn promotion(
     (id, candidate): Reachable<'_>,
     unseen: &UnreachableRisks<'_>,
     ahead: &[(Reachable<'_>, Surplus)],
-    (forecast, unfit): (&Forecast, &[Defect]),
+    fitness: &Fitness,
     prospect: impl Fn(Reachable<'_>) -> Prospect,
 ) -> String {
     let new = case.name(id);
@@ -76,14 +76,14 @@ pub(super) fn promotion(
         .filter(is_better)
         .max_by_key(|(_, surplus)| *surplus);
     text.extend(best.map(|(other, _)| alternative(case, other.0, prospect(*other))));
-    text.extend(unfit.iter().map(|defect| {
+    text.extend(fitness.defects.iter().map(|defect| {
         let why = case.refusal(id, defect).to_string();
         format!(
             "{new} is not fit to be the writer: {}. Fix that and retry, or accept it.",
             why.trim_end_matches(';')
         )
     }));
-    if let (Some(blocker), Some(_)) = (&forecast.blocker, &forecast.hazard) {
+    if let (Some(blocker), Some(_)) = (&fitness.forecast.blocker, &fitness.forecast.hazard) {
         text.push(format!(
             "With an approval, {new} commits without a synchronous standby until one has caught \
              up. Otherwise, {}.",

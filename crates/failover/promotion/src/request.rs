@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use pointsman_base::{Timestamp, Token};
+use pointsman_cluster::WriterLog;
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, RetryAdvice, Statement};
 
 use super::snapshot::{
@@ -45,6 +46,11 @@ impl<'a> Case<'a> {
         self.request.op
     }
 
+    /// What the daemon has recorded about the log of the last writer that it has seen.
+    pub fn writer_log(self) -> Option<&'a WriterLog> {
+        self.op().writer_log.as_deref()
+    }
+
     pub fn region(self, id: ServerId) -> &'a str {
         &self.op().nodes[id].region
     }
@@ -79,6 +85,13 @@ impl<'a> Case<'a> {
     /// Whether this execution has written a record.
     pub fn is_from_this_execution(self, record: &FenceRecord) -> bool {
         record.is_of(self.request.key)
+    }
+
+    /// Whether this attempt has performed a step that fences the server.
+    pub fn attempt_has_fenced(self, id: ServerId) -> bool {
+        let is_its_fence =
+            |step: &Step| matches!(step, Step::Fence { server, .. } if *server == id);
+        self.request.done.iter().any(is_its_fence)
     }
 
     pub fn all_answer(self) -> bool {

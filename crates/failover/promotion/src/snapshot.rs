@@ -360,6 +360,11 @@ impl Snapshot {
             .any(|(_, state)| state.role == WriteRole::Writer)
     }
 
+    /// Whether a server is `origin`, or is connected to it, directly or through other standbys.
+    pub(crate) fn is_downstream_of(&self, server: Reachable<'_>, origin: ServerId) -> bool {
+        self.chain(server).any(|(id, _)| id == origin)
+    }
+
     /// A server, followed by its known upstream servers. A cycle is cut short.
     pub fn chain<'a>(
         &'a self,
@@ -483,6 +488,11 @@ impl Log {
             replayed: end,
             forked_at: None,
         }
+    }
+
+    /// Whether it is PostgreSQL's write-ahead log.
+    pub(crate) fn is_wal(&self) -> bool {
+        matches!(self, Self::Wal { .. })
     }
 
     /// How far the server has the log, in bytes or transactions.

@@ -173,7 +173,11 @@ impl<'a> UnreachableRisks<'a> {
     /// The servers that get an obligation to be fenced. While the current writer is reachable, the
     /// other servers count as its standbys, unless the daemon has lost contact with a server that
     /// accepted writes.
-    pub fn owed(&self, case: Case<'_>, candidate: &ReportedState) -> Vec<ServerId> {
+    pub fn servers_to_fence_later(
+        &self,
+        case: Case<'_>,
+        candidate: &ReportedState,
+    ) -> Vec<ServerId> {
         let fence = candidate.record.as_ref().filter(|record| record.is_fence());
         let has_rival = case
             .op()
@@ -212,7 +216,7 @@ impl<'a> UnreachableRisks<'a> {
     }
 
     /// Waits while a message may yet show that the writer is alive.
-    pub fn listen(&self, case: Case<'_>) -> Result<(), Obstacle> {
+    pub fn wait_for_sign_of_writer(&self, case: Case<'_>) -> Result<(), Obstacle> {
         let streams = || self.connected.iter().map(|(_, stream)| stream);
         let is_clear = streams().any(|stream| stream.is_alive() || stream.closes_in().is_none())
             || streams().all(|stream| stream.is_overdue());
@@ -225,7 +229,7 @@ impl<'a> UnreachableRisks<'a> {
 
     /// Waits until no standby is connected to the writer, unless a guard stops it or an operator
     /// has accepted that.
-    pub fn outlast(&self, case: Case<'_>) -> Result<(), Obstacle> {
+    pub fn wait_for_standbys_to_disconnect(&self, case: Case<'_>) -> Result<(), Obstacle> {
         let longest = self
             .connected
             .iter()
