@@ -9,7 +9,6 @@ use super::request::{Case, Request};
 use super::snapshot::{Concern, Defect, Reachable, Snapshot, WriteRole};
 use super::synchronous::Synchronous;
 use super::verdict::Commits;
-use crate::fence_record::FenceRecord;
 
 /// How long commits wait for a standby that is being rejoined, if they may continue without one.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
@@ -33,18 +32,6 @@ pub(super) struct Fitness {
 }
 
 impl<'a> Case<'a> {
-    /// The record of this execution's promotion of a server.
-    pub(super) fn promotion_by_this_execution(
-        self,
-        (_, state): Reachable<'a>,
-    ) -> Option<&'a FenceRecord> {
-        let record = state
-            .record
-            .as_ref()
-            .filter(|record| !record.is_fence() && self.is_from_this_execution(record));
-        record.filter(|record| state.is_primary() && record.region == self.op().region)
-    }
-
     fn may_commit_alone(self) -> bool {
         self.op().may_commit_alone || self.request.approval.covers(&Hazard::LowersDurability)
     }

@@ -1,274 +1,373 @@
 //! Role `reader`, as a stage or as an obligation: ensures that no application can write on the
 //! given servers, and counts the commits that only those servers have.
+//!
+//! The *targets* are the servers that the call is about. A *cut* is the end of the history that a
+//! new writer has taken over. The commits of a replaced server beyond that cut are lost.
 
 use std::cmp::Ordering;
 
+use pointsman_base::Token;
 use pointsman_workflow::{Hazard, OwedFence, TookOver};
 
 use super::describe;
 use super::request::{Case, refuse_if_any};
-use super::snapshot::{Concern, Reachable, ReportedState, ServerId, WriteRole};
+use super::snapshot::{Concern, Reachable, ReportedState, ServerId};
 use super::verdict::{AttemptPlan, Obstacle, Planned, Step};
 use crate::compare_histories::{compare_by_history, compare_by_promotion, newest, surplus};
 
+/// Decides what an attempt to fence the targets does next.
 pub(super) fn assess(case: Case<'_>) -> Result<Planned, Obstacle> {
-    let writer = newest_other_primary(case);
-    let mut plan = AttemptPlan {
-        writer: writer.map(|(id, _)| id),
-        ..AttemptPlan::default()
-    };
-    plan.unfenced = case
-        .snapshot
-        .absent()
-        .map(|(id, _)| id)
-        .filter(|id| is_target(case, *id))
-        .collect();
-    let targets: Vec<Reachable<'_>> = case
-        .snapshot
-        .reachable()
-        .filter(|(id, _)| is_target(case, *id))
-        .collect();
-    if targets.is_empty()
-        && let Some((id, absence)) = case.snapshot.absent().find(|(id, _)| is_target(case, *id))
-    {
-        return Err(case.unreachable(id, absence));
+    // 1. Does any target answer? The others remain to be fenced.
+    let targets = reachable_targets(case);
+    if targets.is_empty() {
+        refuse_absent_target(case)?;
     }
 
-    let mut hazards = Vec::new();
-    let mut reasons = Vec::new();
+    let writer = newest_other_primary(case);
+    let absent = case.snapshot.absent().map(|(id, _)| id);
+    let mut plan = AttemptPlan {
+        writer: writer.map(|(id, _)| id),
+        unfenced: absent.filter(|id| is_target(case, *id)).collect(),
+        ..AttemptPlan::default()
+    };
+
+    // 2. Fence each target that is a primary.
+    let mut rivalries = Vec::new();
     for target @ (id, state) in targets {
-        let name = case.name(id);
         if !state.is_primary() {
-            let stalled = state
-                .stalled
-                .as_ref()
-                .map_or_else(String::new, |why| format!(" ({why})"));
-            plan.remarks
-                .push(format!("{name} is already a reader{stalled}"));
+            plan.remarks.push(describe_reader(case, target));
             plan_count_and_follow(case, target, writer, &mut plan);
             continue;
         }
 
-        if let Some(why) = case
-            .op()
-            .owed
-            .as_deref()
-            .and_then(|owed| exemption(case, owed, target, writer))
+        if let Some(owed) = &case.op().owed
+            && let Some(why) = why_obligation_spares(case, owed, target, writer)
         {
             plan.remarks.push(why);
             continue;
         }
 
-        let successor = writer.filter(|(_, writer)| compare_by_promotion(writer, state).is_gt());
-        let rival =
-            writer.filter(|(_, writer)| writer.role == WriteRole::Writer && successor.is_none());
-        let is_stage = case.op().owed.is_none();
-        let is_newest = case
-            .others(id)
-            .all(|(_, other)| compare_by_history(other, state).is_le());
-        let was_writer = is_stage && rival.is_none() && is_newest && case.is_current_writer(target);
-        if state.role == WriteRole::Writer {
-            // Fencing the current writer begins a planned move.
-            let concerns = [Concern::Access, Concern::Fence, Concern::Handover];
-            refuse_if_any(case.refusals_for(target, &concerns[..if was_writer { 3 } else { 2 }]))?;
-            if is_stage && let Some((other, rival)) = rival {
-                hazards.push(Hazard::Ahead {
-                    server: case.address(id),
-                    by: None,
-                });
-                reasons.push(describe::commits_ahead(
-                    case,
-                    target,
-                    surplus(state, rival),
-                    &case.name(other),
-                ));
-            }
+        plan_fence(case, target, writer, &mut plan)?;
+        if is_stage(case)
+            && state.is_writer()
+            && let Some(rival) = rival_of(state, writer)
+        {
+            rivalries.push(Rivalry {
+                target: (id, state),
+                rival,
+            });
         }
-
-        plan.steps.push(Step::Fence {
-            server: id,
-            record: was_writer && state.role == WriteRole::Writer,
-            was_writer,
-        });
-        match writer.filter(|(_, writer)| writer.role == WriteRole::Writer) {
-            Some((other, _)) => plan
-                .remarks
-                .push(format!("{} is the writer", case.name(other))),
-            None => plan
-                .remarks
-                .push("no other server that answers is a writer".to_owned()),
-        }
-
-        plan_count_and_follow(case, target, successor.or(rival), &mut plan);
     }
 
-    if case.needs_approval(&hazards) {
-        let reasons = reasons.join(". ");
-        let region = &case.op().region;
-        let is_certain = !case
-            .snapshot
-            .reachable()
-            .any(|(_, state)| state.has_unfinished_fence());
-        let accept = if is_certain { "accept" } else { "may accept" };
-        let question = format!(
-            "Two servers {accept} writes, and no recorded promotion decides between them. \
-             {reasons}. Fence {region}?"
-        );
-        return Err(Obstacle::Ask { question, hazards });
-    }
+    // 3. If two servers accept writes, has an operator chosen the one that loses its commits?
+    ask_about_rivalries(case, &rivalries)?;
 
-    Ok(if plan.steps.is_empty() {
-        Planned::Already(plan)
-    } else {
-        Planned::Go(plan)
-    })
+    Ok(Planned::go_unless_empty(plan))
 }
 
-/// Whether the call is about this server.
+/// Two servers that accept writes, while no recorded promotion has replaced the target.
+struct Rivalry<'a> {
+    target: Reachable<'a>,
+    rival: Reachable<'a>,
+}
+
+/// Whether the call is a stage of a workflow, and not an obligation.
+fn is_stage(case: Case<'_>) -> bool {
+    case.op().owed.is_none()
+}
+
+/// Whether the call is about this server. An obligation may name one server of its region.
 pub(super) fn is_target(case: Case<'_>, id: ServerId) -> bool {
-    let only = case
-        .op()
-        .owed
-        .as_ref()
-        .and_then(|owed| owed.server.as_ref());
+    let op = case.op();
+    let named_server = op.owed.as_ref().and_then(|owed| owed.server.as_ref());
     case.is_in_requested_region(id)
-        && only.is_none_or(|only| *only == case.op().nodes[id].target.address)
+        && named_server.is_none_or(|named| *named == op.nodes[id].target.address)
 }
 
-/// The newest primary that the call is not about. For an obligation, it must have the promotion.
+/// The targets that answer.
+pub(super) fn reachable_targets(case: Case<'_>) -> Vec<Reachable<'_>> {
+    case.snapshot
+        .reachable()
+        .filter(|(id, _)| is_target(case, *id))
+        .collect()
+}
+
+/// Refuses if any target does not answer.
+pub(super) fn refuse_absent_target(case: Case<'_>) -> Result<(), Obstacle> {
+    match case.snapshot.absent().find(|(id, _)| is_target(case, *id)) {
+        Some((id, absence)) => Err(case.unreachable(id, absence)),
+        None => Ok(()),
+    }
+}
+
+/// The newest primary that is not a target. For an obligation, its history must have the promotion
+/// that opened the obligation.
 pub(super) fn newest_other_primary(case: Case<'_>) -> Option<Reachable<'_>> {
-    let promotion = case.op().owed.as_ref().and_then(|owed| owed.promotion);
-    let primaries = case
+    let owed_promotion = case.op().owed.as_ref().and_then(|owed| owed.promotion);
+    let primaries = case.snapshot.reachable().filter(|(id, state)| {
+        let lacks_promotion = owed_promotion.is_some_and(|promotion| state.predates(promotion));
+        state.is_primary() && !is_target(case, *id) && !lacks_promotion
+    });
+    newest(primaries)
+}
+
+/// The other primary, if a recorded promotion in its history has replaced the target.
+fn successor_of<'a>(
+    target: &ReportedState,
+    other_primary: Option<Reachable<'a>>,
+) -> Option<Reachable<'a>> {
+    other_primary.filter(|(_, other)| compare_by_promotion(other, target).is_gt())
+}
+
+/// The other primary, if it accepts writes although it has not replaced the target.
+fn rival_of<'a>(
+    target: &ReportedState,
+    other_primary: Option<Reachable<'a>>,
+) -> Option<Reachable<'a>> {
+    other_primary
+        .filter(|(_, other)| other.is_writer() && compare_by_promotion(other, target).is_le())
+}
+
+/// The remark about a target that is a standby already.
+fn describe_reader(case: Case<'_>, (id, state): Reachable<'_>) -> String {
+    let name = case.name(id);
+    match &state.stalled {
+        Some(why) => format!("{name} is already a reader ({why})"),
+        None => format!("{name} is already a reader"),
+    }
+}
+
+/// Adds the steps that fence a primary and count its commits. Refuses if the target accepts writes
+/// and has a defect that would make the fence fail.
+fn plan_fence(
+    case: Case<'_>,
+    target @ (id, state): Reachable<'_>,
+    other_primary: Option<Reachable<'_>>,
+    plan: &mut AttemptPlan,
+) -> Result<(), Obstacle> {
+    let successor = successor_of(state, other_primary);
+    let rival = rival_of(state, other_primary);
+
+    // A stage that fences the undisputed writer begins a planned move.
+    let has_newest_history = case
+        .others(id)
+        .all(|(_, other)| compare_by_history(other, state).is_le());
+    let begins_move =
+        is_stage(case) && rival.is_none() && has_newest_history && case.is_current_writer(target);
+
+    if state.is_writer() {
+        let mut concerns = vec![Concern::Access, Concern::Fence];
+        if begins_move {
+            concerns.push(Concern::Handover);
+        }
+        refuse_if_any(case.refusals_for(target, &concerns))?;
+    }
+
+    plan.steps.push(Step::Fence {
+        server: id,
+        record: begins_move && state.is_writer(),
+        was_writer: begins_move,
+    });
+    plan.remarks.push(match other_primary {
+        Some((other_id, other)) if other.is_writer() => {
+            format!("{} is the writer", case.name(other_id))
+        }
+        _ => "no other server that answers is a writer".to_owned(),
+    });
+
+    plan_count_and_follow(case, target, successor.or(rival), plan);
+    Ok(())
+}
+
+/// Asks an operator before a stage fences one of two writers, unless that is approved. The commits
+/// that only the fenced server has are lost.
+fn ask_about_rivalries(case: Case<'_>, rivalries: &[Rivalry<'_>]) -> Result<(), Obstacle> {
+    let mut hazards = Vec::new();
+    let mut losses = Vec::new();
+    for rivalry in rivalries {
+        let (target_id, target) = rivalry.target;
+        let (rival_id, rival) = rivalry.rival;
+        hazards.push(Hazard::Ahead {
+            server: case.address(target_id),
+            by: None,
+        });
+
+        let lost = surplus(target, rival);
+        losses.push(describe::commits_ahead(
+            case,
+            rivalry.target,
+            lost,
+            &case.name(rival_id),
+        ));
+    }
+
+    if !case.needs_approval(&hazards) {
+        return Ok(());
+    }
+
+    let has_unfinished_fence = case
         .snapshot
         .reachable()
-        .filter(|(id, state)| state.is_primary() && !is_target(case, *id));
-    newest(
-        primaries.filter(|(_, state)| promotion.is_none_or(|promotion| !state.predates(promotion))),
-    )
+        .any(|(_, state)| state.has_unfinished_fence());
+    let accept = if has_unfinished_fence {
+        "may accept"
+    } else {
+        "accept"
+    };
+    let question = format!(
+        "Two servers {accept} writes, and no recorded promotion decides between them. {}. Fence {}?",
+        losses.join(". "),
+        case.op().region
+    );
+    Err(Obstacle::Ask { question, hazards })
 }
 
 /// Why an obligation leaves a primary alone; `None` if it must be fenced.
-pub(super) fn exemption(
+fn why_obligation_spares(
     case: Case<'_>,
     owed: &OwedFence,
-    (id, state): Reachable<'_>,
-    writer: Option<Reachable<'_>>,
+    target @ (id, state): Reachable<'_>,
+    other_primary: Option<Reachable<'_>>,
 ) -> Option<String> {
     let name = case.name(id);
-    let has_rejoined = match owed.promotion {
-        Some(promotion) => state.promotion().is_some_and(|own| own >= promotion),
-        // Release 0.1 names the region in the promotion's record.
-        None => state.record.as_ref().is_some_and(|record| {
-            !record.is_fence()
-                && record.region != case.region(id)
-                && record.owed.as_deref() == Some(case.region(id))
-                && state.timeline() > record.timeline
-        }),
-    };
 
-    if has_rejoined {
+    // An obligation can stay open for long. Meanwhile its server may have rejoined, and the writer
+    // may have moved back to it. A fence would then stop the rightful writer.
+    if has_followed_promotion(case, owed, target) {
         return Some(format!(
             "{name} has followed the writer that replaced it, and was promoted again since: what \
              was owed is settled"
         ));
     }
 
-    let is_successor = |writer: &ReportedState| match owed.promotion {
-        Some(promotion) => !writer.predates(promotion),
-        None => compare_by_history(writer, state).is_gt(),
-    };
-    let successor_writes =
-        writer.is_some_and(|(_, writer)| writer.role == WriteRole::Writer && is_successor(writer));
-    (owed.undone && !successor_writes).then(|| {
-        format!(
+    // Somebody has undone the fence, perhaps because the successor has failed. Restoring the fence
+    // could then leave the cluster without a writer.
+    let successor_accepts_writes = other_primary.is_some_and(|(_, other)| {
+        let is_successor = match owed.promotion {
+            Some(promotion) => !other.predates(promotion),
+            None => compare_by_history(other, state).is_gt(),
+        };
+        is_successor && other.is_writer()
+    });
+    if owed.undone && !successor_accepts_writes {
+        return Some(format!(
             "{name} was not fenced, because the server that replaced it is not seen to accept \
              writes"
-        )
+        ));
+    }
+
+    None
+}
+
+/// Whether a primary has the promotion that opened an obligation in its own history.
+fn has_followed_promotion(case: Case<'_>, owed: &OwedFence, (id, state): Reachable<'_>) -> bool {
+    if let Some(promotion) = owed.promotion {
+        return state.promotion().is_some_and(|own| own >= promotion);
+    }
+
+    // An obligation of release 0.1 has no token. The promotion's record names the owed region.
+    let region = case.region(id);
+    state.recorded_promotion().is_some_and(|record| {
+        let has_replaced_server = record.region != region && record.owed.as_deref() == Some(region);
+        has_replaced_server && state.timeline() > record.timeline
     })
 }
 
 /// Adds the step that counts the commits that only this server has, and makes the server follow
-/// `writer` if there are none.
+/// `writer` if there are none. A primary whose commits cannot be counted gets a warning instead.
 pub(super) fn plan_count_and_follow(
     case: Case<'_>,
     (id, state): Reachable<'_>,
     writer: Option<Reachable<'_>>,
     plan: &mut AttemptPlan,
 ) {
-    // Nothing is measured against a primary that was replaced, or against a fenced one that has not
-    // replaced this server.
-    let writer = writer.filter(|(_, writer)| match compare_by_promotion(writer, state) {
-        Ordering::Greater => {
-            let is_superseded = case
-                .op()
-                .promoted
-                .is_some_and(|promotion| writer.predates(promotion));
-            !is_superseded
-                && case
-                    .snapshot
-                    .reachable()
-                    .all(|(_, other)| compare_by_promotion(writer, other).is_ge())
-        }
-        Ordering::Equal => writer.role == WriteRole::Writer,
-        Ordering::Less => false,
-    });
-    let upstream = case.snapshot.upstream(state).map(|(upstream, _)| upstream);
-    if state.stalled.is_none() && upstream.is_some() && upstream == writer.map(|(writer, _)| writer)
+    let writer = writer.filter(|(_, writer)| may_count_against(case, writer, state));
+
+    if let Some((writer_id, _)) = writer
+        && case.snapshot.replicates_from(state, writer_id)
     {
         return;
     }
 
-    match cut_to_count_against(case, state, writer) {
-        Some(cut) => plan.steps.push(Step::Count {
+    if let Some(cut) = cut_to_count_against(case, state, writer) {
+        plan.steps.push(Step::Count {
             server: id,
             against: Some(cut),
-        }),
-        None if !state.is_primary() => {}
-        None => plan.remarks.extend(writer.map(|(writer, _)| {
-            let name = case.name(id);
-            let writer = case.name(writer);
-            format!(
-                "{name} may have commits that {writer} lacks, which cannot be counted here: check \
-                 before you change its data"
-            )
-        })),
+        });
+    } else if state.is_primary()
+        && let Some((writer_id, _)) = writer
+    {
+        let name = case.name(id);
+        let writer = case.name(writer_id);
+        plan.remarks.push(format!(
+            "{name} may have commits that {writer} lacks, which cannot be counted here: check \
+             before you change its data"
+        ));
     }
 }
 
-/// What the commits that only this server has are counted against, if anything.
+/// Whether a primary has the history that counts for `server`. Nothing is measured against a
+/// primary that was replaced, or against a fenced one that has not replaced the server.
+fn may_count_against(case: Case<'_>, primary: &ReportedState, server: &ReportedState) -> bool {
+    match compare_by_promotion(primary, server) {
+        Ordering::Greater => !case.is_replaced(primary),
+        Ordering::Equal => primary.is_writer(),
+        Ordering::Less => false,
+    }
+}
+
+/// The cut against which the commits that only this server has are counted; `None` if none is known.
 pub(super) fn cut_to_count_against(
     case: Case<'_>,
-    state: &ReportedState,
+    server: &ReportedState,
     writer: Option<Reachable<'_>>,
 ) -> Option<TookOver> {
+    let writer = writer.map(|(_, state)| state);
+
+    // GTIDs and offsets name every transaction, so the writer's present log is the best cut.
+    if let Some(cut) = writer.and_then(|writer| writer.log.as_cut()) {
+        return Some(cut);
+    }
+
+    // Otherwise use the cut of the promotion that replaced this server: the server has the
+    // promotion before that one, and lacks that one.
     let owed = case.op().owed.as_deref();
     let of_obligation = owed.and_then(|owed| owed.promotion.zip(owed.took_over.as_ref()));
-    let record = writer.and_then(|(_, writer)| writer.record.as_ref());
-    let of_writer =
-        record.and_then(|record| record.promotion().zip(record.notes.took_over.as_ref()));
+    let of_writer = writer.and_then(last_promotion_with_cut);
+    let mut known_promotions = of_obligation.into_iter().chain(of_writer);
+    let (promotion, cut) = known_promotions
+        .find(|(promotion, cut)| server.predates(*promotion) && !server.predates(cut.after))?;
 
-    // The promotion that replaced this server: the server has the one before it, and lacks this
-    // one.
-    let mut promotions = of_obligation.into_iter().chain(of_writer);
-    let replaced_at = promotions
-        .find(|(promotion, cut)| state.predates(*promotion) && !state.predates(cut.after));
-    let exact = writer.and_then(|(_, writer)| writer.log.as_cut());
+    // A later promotion may have given up commits within the cut. The count is then a lower bound.
+    Some(TookOver {
+        late: cut.late || !is_cut_kept(case, promotion, writer),
+        ..cut.clone()
+    })
+}
 
-    // A later promotion may have given up commits within the cut, unless it continues this one.
-    let is_kept = |promotion| {
-        let mut known = case
+/// The last promotion in a server's record and its cut, if both are recorded.
+fn last_promotion_with_cut(state: &ReportedState) -> Option<(Token, &TookOver)> {
+    let promotion = state.record.as_ref()?.promotion()?;
+    Some((promotion, state.took_over()?))
+}
+
+/// Whether the current history is known to have all commits that `promotion` took over: it is the
+/// last promotion, or the writer's promotion directly continues it.
+fn is_cut_kept(case: Case<'_>, promotion: Token, writer: Option<&ReportedState>) -> bool {
+    let Some(writer) = writer else {
+        let daemon_knows_later = case.op().promoted > Some(promotion);
+        let server_knows_later = case
             .snapshot
             .reachable()
-            .map(|(_, it)| it.promotion())
-            .chain([case.op().promoted]);
-        (writer.is_none() && known.all(|last| last <= Some(promotion)))
-            || of_writer.is_some_and(|(_, cut)| cut.after == promotion)
-            || record.is_some_and(|record| record.promotion() == Some(promotion))
+            .any(|(_, state)| state.promotion() > Some(promotion));
+        return !daemon_knows_later && !server_knows_later;
     };
 
-    let cut = replaced_at.map(|(promotion, cut)| TookOver {
-        late: cut.late || !is_kept(promotion),
-        ..cut.clone()
-    });
-    exact.or(cut)
+    let is_last = writer
+        .record
+        .as_ref()
+        .is_some_and(|record| record.promotion() == Some(promotion));
+    let is_continued =
+        last_promotion_with_cut(writer).is_some_and(|(_, cut)| cut.after == promotion);
+    is_last || is_continued
 }

@@ -101,6 +101,7 @@ pub fn assess(snapshot: &Snapshot, request: &Request<'_>) -> AttemptVerdict {
     }
 }
 
+/// Applies the rules that all roles share, and then those of the requested role.
 fn decide(case: Case<'_>) -> Result<Planned, Obstacle> {
     let op = case.op();
     let act = case.request.act;
@@ -175,9 +176,11 @@ pub fn promoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<Promoted> 
     let case = Case { snapshot, request };
     let candidate @ (_, state) = case.candidate().ok()?;
     let Some(record) = case.promotion_by_this_execution(candidate) else {
-        // Only an attempt may decide which servers to fence, because it asks for the approvals.
-        return (request.act == Act::Observe && state.role == WriteRole::Writer)
-            .then(Promoted::default);
+        // The candidate may accept writes without this execution's record. That promotion lists no
+        // servers: only an attempt may decide which ones to fence, because it asks for the approvals.
+        let is_unrecorded_promotion =
+            request.act == Act::Observe && state.role == WriteRole::Writer;
+        return is_unrecorded_promotion.then(Promoted::default);
     };
 
     let unfenced = unknown_outcome::recorded_unfenced(case, state)

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 /// A lower bound of what the new writer lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KnownLoss {
+    /// How much log the new writer lacks, and the time that this log spans.
     lack: LogGap,
     /// The old writer's last known position.
     known: u64,
@@ -24,7 +25,7 @@ pub struct KnownLoss {
 }
 
 impl KnownLoss {
-    /// What a server that has the log up to `received` lacks of it.
+    /// The loss if the new writer has the old writer's log only up to `received`.
     pub(super) fn since(log: &WriterLog, received: u64, is_offset: bool) -> Self {
         let last = log.last();
         Self {
@@ -45,77 +46,78 @@ impl KnownLoss {
         self.lack.bytes > most.log || self.lack.behind > most.time
     }
 
+    /// How old the old writer's last known position is.
     fn age(&self, now: Timestamp) -> Duration {
         whole_seconds(Duration::try_from(now.duration_since(self.at)).unwrap_or_default())
     }
 
     /// A description for operators; `new` is the name of the new writer.
     pub fn describe(&self, unit: LagUnit, new: &str, now: Timestamp) -> String {
-        let LogGap { bytes, behind } = self.lack;
-        let behind = show_span(whole_seconds(behind));
         let age = show_span(self.age(now));
-        let (lost, position) = match unit {
-            LagUnit::Bytes => {
-                let size = if bytes < 10_240 {
-                    String::new()
-                } else {
-                    format!(" ({})", Lag::Bytes(bytes))
-                };
-                let position = if self.is_offset {
-                    format!("offset {}", self.known)
-                } else {
-                    lsn(self.known)
-                };
-                (
-                    format!("{bytes} bytes{size} of the old writer's log"),
-                    position,
-                )
-            }
-            _ => (
-                format!("{} of the old writer", amount(bytes, unit)),
-                amount(self.known, unit),
-            ),
-        };
+        let position = self.describe_position(unit);
 
         // "At least 0 bytes" would read as no loss.
-        if bytes == 0 {
+        if self.amount() == 0 {
             return format!(
                 "commits may be lost: {new} has everything up to the old writer's last known \
                  position, {position}, but that is {age} old, and later commits are unknown"
             );
         }
 
+        let lost = self.describe_amount(unit);
+        let behind = show_span(whole_seconds(self.lack.behind));
         format!(
             "at least {lost} are lost, and {new} is at least {behind} behind; the old writer's \
              last known position, {position}, is {age} old, and later commits are unknown"
         )
     }
 
+    /// The old writer's last known position, in the notation of its product.
+    fn describe_position(&self, unit: LagUnit) -> String {
+        match unit {
+            LagUnit::Bytes if self.is_offset => format!("offset {}", self.known),
+            LagUnit::Bytes => lsn(self.known),
+            _ => amount(self.known, unit),
+        }
+    }
+
+    /// The lost amount with its unit. From 10 KiB on, a rounded size follows the exact number.
+    fn describe_amount(&self, unit: LagUnit) -> String {
+        let lost = self.amount();
+        match unit {
+            LagUnit::Bytes if lost < 10_240 => format!("{lost} bytes of the old writer's log"),
+            LagUnit::Bytes => format!(
+                "{lost} bytes ({}) of the old writer's log",
+                Lag::Bytes(lost)
+            ),
+            _ => format!("{} of the old writer", amount(lost, unit)),
+        }
+    }
+
     /// The figures, as outputs of the stage.
     pub fn outputs(&self, unit: LagUnit, now: Timestamp) -> BTreeMap<String, String> {
-        let (lost, known, position) = match unit {
-            _ if self.is_offset => (
-                "lost_bytes_at_least",
-                "old_writer_offset",
-                self.known.to_string(),
-            ),
-            LagUnit::Bytes => ("lost_bytes_at_least", "old_writer_lsn", lsn(self.known)),
-            _ => (
-                "lost_transactions_at_least",
-                "old_writer_transactions",
-                self.known.to_string(),
-            ),
+        let lost_key = if self.is_offset || unit == LagUnit::Bytes {
+            "lost_bytes_at_least"
+        } else {
+            "lost_transactions_at_least"
         };
+        let (position_key, position) = if self.is_offset {
+            ("old_writer_offset", self.known.to_string())
+        } else if unit == LagUnit::Bytes {
+            ("old_writer_lsn", lsn(self.known))
+        } else {
+            ("old_writer_transactions", self.known.to_string())
+        };
+
+        let lost_seconds = self.lack.behind.as_secs();
+        let age_seconds = self.age(now).as_secs();
         BTreeMap::from([
-            (lost.to_owned(), self.lack.bytes.to_string()),
+            (lost_key.to_owned(), self.amount().to_string()),
+            ("lost_seconds_at_least".to_owned(), lost_seconds.to_string()),
+            (position_key.to_owned(), position),
             (
-                "lost_seconds_at_least".to_owned(),
-                self.lack.behind.as_secs().to_string(),
-            ),
-            (known.to_owned(), position),
-            (
-                format!("{known}_age_seconds"),
-                self.age(now).as_secs().to_string(),
+                format!("{position_key}_age_seconds"),
+                age_seconds.to_string(),
             ),
         ])
     }
@@ -146,10 +148,10 @@ impl Counted {
         is_primary: bool,
         has_all_ids: bool,
     ) -> Self {
-        let continues =
-            cut.timeline.is_none_or(|own| own == timeline) && (has_all_ids || !is_primary);
+        let is_on_same_timeline = cut.timeline.is_none_or(|of_cut| of_cut == timeline);
+        let was_restored = is_primary && !has_all_ids;
         Self {
-            exact: self.exact && continues,
+            exact: self.exact && is_on_same_timeline && !was_restored,
             ..self
         }
     }
@@ -158,9 +160,12 @@ impl Counted {
     /// from any server if the writer is not known.
     #[must_use]
     pub fn unless_diverged(self, op: &DatabaseOp, server: usize, writer: Option<usize>) -> Self {
-        let mut others = writer.map_or(0..op.nodes.len(), |writer| writer..writer + 1);
+        let has_diverged = match writer {
+            Some(writer) => op.have_diverged(server, writer),
+            None => (0..op.nodes.len()).any(|other| op.have_diverged(server, other)),
+        };
         Self {
-            exact: self.exact && !others.any(|other| op.have_diverged(server, other)),
+            exact: self.exact && !has_diverged,
             ..self
         }
     }
@@ -168,19 +173,25 @@ impl Counted {
     /// What a Redis server has beyond `cut`. Redis does not count its writes, so only "nothing" is
     /// exact.
     pub fn by_offsets(own: &Offsets, is_primary: bool, cut: &Offsets) -> Self {
-        let bytes = cut.lacks(own);
+        let beyond_cut = cut.lacks(own);
 
         // A primary that restarted from an older snapshot has lost writes itself, which may be
         // missing everywhere.
-        let is_whole = !is_primary
-            || cut
-                .streams()
-                .any(|end| end.id == own.current.id && end.offset <= own.current.offset);
-        let exact = bytes == Some(0) && is_whole;
+        let reaches_cut = cut
+            .streams()
+            .any(|end| end.id == own.current.id && end.offset <= own.current.offset);
+        let may_have_lost_writes = is_primary && !reaches_cut;
+
+        // "0 bytes" would read as no loss, so report no amount instead.
+        let bytes = if beyond_cut == Some(0) && may_have_lost_writes {
+            None
+        } else {
+            beyond_cut
+        };
         Self {
             transactions: 0,
-            bytes: bytes.filter(|bytes| exact || *bytes > 0),
-            exact,
+            bytes,
+            exact: bytes == Some(0),
         }
     }
 
@@ -205,13 +216,14 @@ impl Counted {
         }
 
         let count = self.quantity();
+        let verb = if self.transactions == 1 { "is" } else { "are" };
+        let size = match self.bytes {
+            Some(bytes) => format!(", in {bytes} bytes of its log"),
+            None => String::new(),
+        };
         format!(
-            "{count} that {server} had committed {} missing in {writer}{}; {server} may hold the \
-             only copy, so save what you need before you change its data",
-            if self.transactions == 1 { "is" } else { "are" },
-            self.bytes.map_or_else(String::new, |bytes| format!(
-                ", in {bytes} bytes of its log"
-            )),
+            "{count} that {server} had committed {verb} missing in {writer}{size}; {server} may \
+             hold the only copy, so save what you need before you change its data"
         )
     }
 }
@@ -225,6 +237,7 @@ pub fn amount(count: u64, unit: LagUnit) -> String {
     }
 }
 
+/// Rounds a duration down, for messages.
 pub(super) fn whole_seconds(span: Duration) -> Duration {
     Duration::from_secs(span.as_secs())
 }

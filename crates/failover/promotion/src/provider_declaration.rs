@@ -70,6 +70,14 @@ impl Declaration {
         self.primary == self.name
     }
 
+    /// The name of another region in this record: `preferred` if the record has it, and otherwise
+    /// the last one.
+    pub(crate) fn other_peer(&self, preferred: Option<&str>) -> Option<&String> {
+        let mut others = self.peers.iter().filter(|peer| **peer != self.name);
+        let found = others.clone().find(|peer| Some(peer.as_str()) == preferred);
+        found.or_else(|| others.next_back())
+    }
+
     /// Whether it is the result of [`ProviderChange::Fence`].
     pub fn is_fenced(&self) -> bool {
         !self.is_primary() && self.source == self.name

@@ -334,17 +334,16 @@ impl Snapshot {
         (0..self.servers.len()).filter_map(|id| Some((id, self.state(id)?)))
     }
 
-    /// The servers that do not answer.
+    /// The servers that do not answer, followed by one server of each region that has no leader.
     pub fn absent(&self) -> impl Iterator<Item = (ServerId, &Absence)> + Clone {
-        let silent = self
-            .servers
-            .iter()
-            .enumerate()
-            .filter_map(|(id, server)| match server {
-                Server::Absent(absence) => Some((id, absence)),
-                Server::Answers(_) | Server::Passive => None,
-            });
-        silent.chain(self.leaderless.iter().map(|(id, absence)| (*id, absence)))
+        let servers = self.servers.iter().enumerate();
+        let silent = servers.filter_map(|(id, server)| match server {
+            Server::Absent(absence) => Some((id, absence)),
+            Server::Answers(_) | Server::Passive => None,
+        });
+        let leaderless = self.leaderless.iter().map(|(id, absence)| (*id, absence));
+
+        silent.chain(leaderless)
     }
 
     /// The server that a standby is connected to, if that is known and answers.
@@ -352,6 +351,16 @@ impl Snapshot {
         let from = standby.stream.as_ref()?.from.as_ref()?;
         self.reachable()
             .find(|(_, state)| state.names.contains(from))
+    }
+
+    /// The id of [`Self::upstream`].
+    pub(crate) fn upstream_id(&self, standby: &ReportedState) -> Option<ServerId> {
+        self.upstream(standby).map(|(id, _)| id)
+    }
+
+    /// Whether a standby is connected directly to `source`, and its replication works.
+    pub(crate) fn replicates_from(&self, standby: &ReportedState, source: ServerId) -> bool {
+        standby.stalled.is_none() && self.upstream_id(standby) == Some(source)
     }
 
     /// Whether a server accepts writes, or replicates from one that does.
@@ -397,7 +406,29 @@ impl ReportedState {
         }
     }
 
-    /// Whether it follows no other server.
+    /// Whether it accepts the writes of applications.
+    pub(crate) fn is_writer(&self) -> bool {
+        self.role == WriteRole::Writer
+    }
+
+    /// Its record, if the last thing that an attempt has recorded is a fence. A standby has the
+    /// record of its source.
+    pub(crate) fn recorded_fence(&self) -> Option<&FenceRecord> {
+        self.record.as_ref().filter(|record| record.is_fence())
+    }
+
+    /// Its record, if the last thing that an attempt has recorded is a promotion. A standby has the
+    /// record of its source.
+    pub(crate) fn recorded_promotion(&self) -> Option<&FenceRecord> {
+        self.record.as_ref().filter(|record| !record.is_fence())
+    }
+
+    /// Where the server of its record took over, if that is recorded.
+    pub(crate) fn took_over(&self) -> Option<&TookOver> {
+        self.record.as_ref()?.notes.took_over.as_ref()
+    }
+
+    /// Whether it follows no other server. A fenced server is a primary too.
     pub fn is_primary(&self) -> bool {
         self.role != WriteRole::Standby
     }
@@ -406,8 +437,13 @@ impl ReportedState {
     /// accepts writes, it was fenced after that, or a privileged client has written there. Its
     /// transaction ids then do not show what those servers have in addition.
     pub fn may_have_own_commits(&self) -> bool {
-        let is_fenced_since =
-            |record: &FenceRecord| record.is_fence() && record.timeline == self.timeline();
+        if self.is_writer() {
+            return true;
+        }
+        let Some(record) = &self.record else {
+            return false;
+        };
+
         let has_forked = matches!(
             self.log,
             Log::Wal {
@@ -415,23 +451,17 @@ impl ReportedState {
                 ..
             }
         );
-        let is_written_since =
-            |record: &FenceRecord| self.late_commits > 0 && record.timeline < self.timeline();
-        let has_own = |record: &FenceRecord| {
-            (has_forked && is_fenced_since(record)) || is_written_since(record)
-        };
-        self.role == WriteRole::Writer || self.record.as_ref().is_some_and(has_own)
+        let is_fenced_after_fork =
+            has_forked && record.is_fence() && record.timeline == self.timeline();
+        let is_written_after_fork = self.late_commits > 0 && record.timeline < self.timeline();
+        is_fenced_after_fork || is_written_after_fork
     }
 
-    /// Whether a fence has taken logins and was interrupted before its proof. The server counts as
-    /// a writer, because sessions may be left.
+    /// Whether a fence has shut out the applications' roles, and was interrupted before it could
+    /// prove that. The server counts as a writer, because sessions may still be open.
     pub(crate) fn has_unfinished_fence(&self) -> bool {
-        self.role == WriteRole::Writer
-            && !self.shut_out.is_empty()
-            && self
-                .record
-                .as_ref()
-                .is_some_and(|record| record.stage == RejoinStage::Fencing)
+        let stage = self.record.as_ref().map(|record| record.stage);
+        self.is_writer() && !self.shut_out.is_empty() && stage == Some(RejoinStage::Fencing)
     }
 
     /// Its timeline. MySQL and Redis have none, so the fence record counts the promotions.
@@ -447,34 +477,41 @@ impl ReportedState {
     /// The token of the last promotion in its history; see [`FenceRecord::promotion`]. The lowest
     /// token if there was none.
     pub fn promotion(&self) -> Option<Token> {
-        self.record
-            .as_ref()
-            .map_or(Some(Token::default()), FenceRecord::promotion)
+        match &self.record {
+            Some(record) => record.promotion(),
+            None => Some(Token::default()),
+        }
     }
 
-    /// Whether `other` has commits of this server that replication will not bring back.
+    /// Whether `other` has transactions that this server once committed itself and has lost.
+    /// Replication does not bring them back, because a replica skips its own GTIDs.
     pub fn lacks_own(&self, other: &Self) -> bool {
-        let (
-            Log::Gtids { executed, .. },
-            Log::Gtids {
-                executed: others, ..
-            },
-        ) = (&self.log, &other.log)
+        let Log::Gtids { executed, .. } = &self.log else {
+            return false;
+        };
+        let Log::Gtids {
+            executed: executed_by_other,
+            ..
+        } = &other.log
         else {
             return false;
         };
-        self.names.iter().any(|id| executed.lacks_own(id, others))
+
+        self.names
+            .iter()
+            .any(|own_id| executed.lacks_own(own_id, executed_by_other))
     }
 
     /// Whether its history certainly lacks the promotion with this token.
     pub(crate) fn predates(&self, promotion: Token) -> bool {
-        match (self.promotion(), &self.record) {
-            (Some(own), _) => own < promotion,
-            // The last promotion came before the fence.
-            (None, record) => record
-                .as_ref()
-                .is_some_and(|fence| fence.token <= promotion),
+        if let Some(last_promotion) = self.promotion() {
+            return last_promotion < promotion;
         }
+
+        // A fence of release 0.1 does not name the last promotion, but that came before the fence.
+        self.record
+            .as_ref()
+            .is_some_and(|fence| fence.token <= promotion)
     }
 }
 
@@ -504,7 +541,8 @@ impl Log {
         }
     }
 
-    /// The log as something to count losses against, if it names every transaction.
+    /// The log as a cut: the end of a history, against which the commits of another server are
+    /// counted. `None` for PostgreSQL, whose position does not name its transactions.
     pub fn as_cut(&self) -> Option<TookOver> {
         let (position, snapshot) = match self {
             Self::Wal { .. } => return None,

@@ -14,9 +14,9 @@ use pointsman_workflow::{Hazard, RetryAdvice, WriterHealth};
 
 use super::describe;
 use super::request::Case;
-use super::snapshot::{Log, Reachable, ReportedState, ServerId, Stream, Stuck, WriteRole};
+use super::snapshot::{Absence, Reachable, ReportedState, ServerId, Stream, Stuck};
 use super::verdict::{Awaited, Obstacle, Step};
-use crate::loss_estimate::{Doubt, Estimate, estimate};
+use crate::loss_estimate::{Doubt, Estimate, estimate_with_absent_servers};
 
 /// How long the reply of a writer that is alive may take.
 const REPLY_TIME: Duration = Duration::from_secs(2);
@@ -39,6 +39,7 @@ pub(super) struct UnreachableRisks<'a> {
     pub may_work: bool,
     /// `None` if nothing is lost.
     pub estimate: Option<Estimate>,
+    /// What an operator must accept.
     pub hazards: Vec<Hazard>,
 }
 
@@ -57,363 +58,360 @@ impl Stream {
             .is_some_and(|silent| silent > self.timeout / 2 + REPLY_TIME)
     }
 
+    /// Whether the standby still receives messages.
     pub(super) fn is_alive(&self) -> bool {
         self.active && !self.is_overdue()
     }
 }
 
 impl<'a> UnreachableRisks<'a> {
-    /// `source`: the primary whose log the candidate has, if it answers. It is not known to be the
-    /// last writer.
+    /// Weighs the servers that do not answer, any of which may be the writer.
+    ///
+    /// `source` is the primary whose log the candidate has, if it answers. It is not known to be
+    /// the last writer.
     pub fn assess(
         case: Case<'a>,
-        candidate: Reachable<'a>,
+        candidate @ (_, candidate_state): Reachable<'a>,
         source: Option<Reachable<'_>>,
     ) -> Result<Self, Obstacle> {
-        let op = case.op();
-        let absent = case.snapshot.absent();
-        if let Some((id, absence)) = absent.clone().find(|(_, absence)| absence.denied) {
-            let why = format!(
-                "{} may be the writer and cannot be fenced: {}",
-                case.name(id),
-                absence.why
-            );
-            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
-        }
+        // 1. Refuse what no approval can make safe.
+        refuse_denied_login(case)?;
+        refuse_lost_writer_in_requested_region(case, candidate_state, source)?;
 
-        let (within, elsewhere): (Vec<_>, Vec<_>) = absent
-            .clone()
-            .partition(|(id, _)| case.is_in_requested_region(*id));
-        if let ([(id, absence), ..], []) = (within.as_slice(), elsewhere.as_slice())
-            && !candidate.1.is_primary()
-            && (source.is_none() || case.is_outdated(candidate.1))
-        {
-            let why = format!(
-                "{} may be the writer and does not answer ({}), and the role moves only between \
-                 regions: move it to another region, or remove that server from the configuration \
-                 if it is gone for good",
-                case.name(*id),
-                absence.why
-            );
-            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
-        }
-
-        let guarded = !elsewhere.is_empty() && elsewhere.iter().all(|(_, absence)| absence.guarded);
-        let accepted = op.unreachable_writer == UnreachableWriter::Promote
-            && op.writer_health != Some(WriterHealth::CannotCommit)
-            && elsewhere.iter().all(|(id, absence)| {
-                absence.down && case.region(*id) == case.region(elsewhere[0].0)
-            });
-        let is_suspect = |region: &str| elsewhere.iter().any(|(id, _)| case.region(*id) == region);
-        let mut unseen = Self {
-            suspects: absent.clone().map(|(id, _)| id).collect(),
-            guarded,
-            connected: connected(case),
-            sighted: op
-                .sighted_writers
-                .iter()
-                .filter(|(region, _)| is_suspect(region))
-                .collect(),
-            serving_region: elsewhere
-                .iter()
-                .find(|(_, absence)| absence.serves_clients)
-                .map(|(id, _)| case.region(*id)),
-            may_work: absent
-                .clone()
-                .filter_map(|(_, absence)| absence.stuck)
-                .any(|stuck| {
-                    stuck == Stuck::Crowded || op.writer_health == Some(WriterHealth::Serves)
-                }),
-            estimate: loss(case, candidate, source),
-            hazards: Vec::new(),
-        };
-        if !within.is_empty() || !(guarded || accepted) {
-            unseen
-                .hazards
-                .extend(absent.map(|(id, _)| Hazard::Unfenced {
-                    server: case.address(id),
-                }));
-        }
-
-        let alive = unseen.writer_is_alive();
-        if alive {
-            unseen.hazards.push(Hazard::WriterAlive);
-        } else if !guarded
-            && unseen
-                .connected
-                .iter()
-                .any(|(_, stream)| stream.closes_in().is_none())
-        {
-            unseen.hazards.push(Hazard::StillConnected);
-        }
+        // 2. Collect the evidence about the absent servers.
+        let mut risks = Self::collect_evidence(case);
+        risks.estimate = estimate_with_absent_servers(case, candidate, source);
 
         // The loss grows while the operator decides, and an approval must still cover it then.
-        if unseen.writer_commits_alone()
-            && let Some(estimate) = &mut unseen.estimate
+        if risks.writer_commits_alone()
+            && let Some(estimate) = &mut risks.estimate
         {
             estimate.doubt.get_or_insert(Doubt::StillCommitting);
         }
 
-        match unseen.estimate {
-            Some(Estimate { doubt: Some(_), .. }) => unseen.hazards.push(Hazard::UnknownLoss),
-            Some(Estimate {
-                at_least: Some(loss),
-                ..
-            }) if loss.exceeds(allowed_loss(case, candidate)) => {
-                unseen.hazards.push(Hazard::Loss {
-                    at_least: (!alive).then_some(loss.amount()),
-                });
-            }
-            _ => {}
-        }
-
-        Ok(unseen)
+        // 3. Name the hazards: servers without a fence, a writer that is alive, and lost commits.
+        risks.hazards = risks.hazards_of_unfenced_servers(case);
+        risks.hazards.extend(risks.hazard_of_live_writer());
+        risks
+            .hazards
+            .extend(risks.hazard_of_loss(case, candidate_state));
+        Ok(risks)
     }
 
-    /// The servers that get an obligation to be fenced. While the current writer is reachable, the
-    /// other servers count as its standbys, unless the daemon has lost contact with a server that
-    /// accepted writes.
+    /// What the standbys, the guards and the other sites know about the absent servers. The result
+    /// has no estimate and no hazards yet.
+    fn collect_evidence(case: Case<'a>) -> Self {
+        let op = case.op();
+        let elsewhere = absent_in_other_regions(case);
+
+        let guarded = !elsewhere.is_empty() && elsewhere.iter().all(|(_, absence)| absence.guarded);
+
+        let has_suspect = |region: &str| elsewhere.iter().any(|(id, _)| case.region(*id) == region);
+        let sighted = op
+            .sighted_writers
+            .iter()
+            .filter(|(region, _)| has_suspect(region));
+        let serving = elsewhere.iter().find(|(_, absence)| absence.serves_clients);
+
+        let may_work = case
+            .snapshot
+            .absent()
+            .any(|(_, absence)| match absence.stuck {
+                Some(Stuck::Crowded) => true,
+                Some(_) => op.writer_health == Some(WriterHealth::Serves),
+                None => false,
+            });
+
+        Self {
+            suspects: case.snapshot.absent().map(|(id, _)| id).collect(),
+            guarded,
+            connected: standbys_connected_to_absent_server(case),
+            sighted: sighted.collect(),
+            serving_region: serving.map(|(id, _)| case.region(*id)),
+            may_work,
+            estimate: None,
+            hazards: Vec::new(),
+        }
+    }
+
+    /// One hazard for each suspect, unless guards stop them all or the policy accepts them. Neither
+    /// covers a suspect in the candidate's own region.
+    fn hazards_of_unfenced_servers(&self, case: Case<'_>) -> Vec<Hazard> {
+        let has_local_suspect = self
+            .suspects
+            .iter()
+            .any(|id| case.is_in_requested_region(*id));
+        if !has_local_suspect && (self.guarded || policy_accepts_absent_servers(case)) {
+            return Vec::new();
+        }
+
+        let hazard = |id: &ServerId| Hazard::Unfenced {
+            server: case.address(*id),
+        };
+        self.suspects.iter().map(hazard).collect()
+    }
+
+    /// The hazard if the writer is alive, or if waiting could never show that it is dead.
+    fn hazard_of_live_writer(&self) -> Option<Hazard> {
+        if self.writer_is_alive() {
+            Some(Hazard::WriterAlive)
+        } else if !self.guarded && self.has_stream_without_timeout() {
+            Some(Hazard::StillConnected)
+        } else {
+            None
+        }
+    }
+
+    /// The hazard if the loss is unknown, or is more than the configuration allows.
+    fn hazard_of_loss(&self, case: Case<'_>, candidate: &ReportedState) -> Option<Hazard> {
+        let estimate = self.estimate?;
+        if estimate.doubt.is_some() {
+            return Some(Hazard::UnknownLoss);
+        }
+
+        let loss = estimate.at_least?;
+        if !loss.exceeds(allowed_loss(case, candidate)) {
+            return None;
+        }
+
+        // A live writer keeps committing, so an approval of today's amount would not be enough.
+        let at_least = if self.writer_is_alive() {
+            None
+        } else {
+            Some(loss.amount())
+        };
+        Some(Hazard::Loss { at_least })
+    }
+
+    /// The servers that get an obligation to be fenced. Usually these are the suspects, and there
+    /// are none while the current writer is reachable. But every absent server gets one if the
+    /// daemon may have lost contact with a server that accepted writes.
     pub fn servers_to_fence_later(
         &self,
         case: Case<'_>,
         candidate: &ReportedState,
     ) -> Vec<ServerId> {
-        let fence = candidate.record.as_ref().filter(|record| record.is_fence());
-        let has_rival = case
-            .op()
-            .writer_log
-            .as_ref()
-            .is_some_and(|log| log.has_rival());
+        let has_rival = case.writer_log().is_some_and(|log| log.has_rival());
 
         // The daemon has opened no obligations for a promotion whose outcome it never got.
-        let is_unknown = case
+        let has_unreported_promotion = case
             .op()
             .promoted
             .is_some_and(|known| candidate.promotion() > Some(known));
-        let has_written_since =
-            fence.is_some_and(|fence| case.has_lost_writer_outside(&fence.region));
-        if has_rival || is_unknown || has_written_since {
+
+        let has_writer_after_fence = candidate
+            .recorded_fence()
+            .is_some_and(|fence| case.has_lost_writer_outside(&fence.region));
+
+        if has_rival || has_unreported_promotion || has_writer_after_fence {
             case.snapshot.absent().map(|(id, _)| id).collect()
         } else {
             self.suspects.clone()
         }
     }
 
+    /// Whether anything suggests that the unreachable writer still works.
     pub fn writer_is_alive(&self) -> bool {
         self.may_work || self.is_seen_working() || self.has_live_stream()
     }
 
+    /// Whether the writer works, and no reachable standby gets its commits.
     fn writer_commits_alone(&self) -> bool {
         self.is_seen_working() && !self.has_live_stream()
     }
 
+    /// Whether another site or a guard sees the writer work.
     fn is_seen_working(&self) -> bool {
         !self.sighted.is_empty() || self.serving_region.is_some()
     }
 
+    /// Whether a standby still receives messages from an absent server.
     fn has_live_stream(&self) -> bool {
         self.connected.iter().any(|(_, stream)| stream.is_alive())
     }
 
-    /// Waits while a message may yet show that the writer is alive.
-    pub fn wait_for_sign_of_writer(&self, case: Case<'_>) -> Result<(), Obstacle> {
-        let streams = || self.connected.iter().map(|(_, stream)| stream);
-        let is_clear = streams().any(|stream| stream.is_alive() || stream.closes_in().is_none())
-            || streams().all(|stream| stream.is_overdue());
-        if is_clear || !case.request.patient {
-            Ok(())
-        } else {
-            Err(self.wait(case, Awaited::SignOfLife))
-        }
+    /// Whether a standby would stay connected to a dead writer for ever.
+    fn has_stream_without_timeout(&self) -> bool {
+        self.connected
+            .iter()
+            .any(|(_, stream)| stream.closes_in().is_none())
     }
 
-    /// Waits until no standby is connected to the writer, unless a guard stops it or an operator
-    /// has accepted that.
+    /// Waits while a message to a connected standby may yet show that the writer is alive.
+    ///
+    /// An idle writer is as silent as a dead one until its next heartbeat is due. A question before
+    /// then could not warn the operator that the writer is alive.
+    pub fn wait_for_sign_of_writer(&self, case: Case<'_>) -> Result<(), Obstacle> {
+        let are_all_overdue = self.connected.iter().all(|(_, stream)| stream.is_overdue());
+        let is_waiting_useless =
+            self.has_live_stream() || self.has_stream_without_timeout() || are_all_overdue;
+        if is_waiting_useless || !case.request.patient {
+            return Ok(());
+        }
+
+        Err(self.wait(case, Awaited::SignOfLife))
+    }
+
+    /// Waits until no standby is connected to the writer, unless a guard stops the writer or an
+    /// operator has accepted the connections.
     pub fn wait_for_standbys_to_disconnect(&self, case: Case<'_>) -> Result<(), Obstacle> {
-        let longest = self
+        if self.guarded || case.request.approval.covers(&Hazard::StillConnected) {
+            return Ok(());
+        }
+
+        let timeouts = self
             .connected
             .iter()
-            .filter_map(|(_, stream)| stream.closes_in())
-            .max();
-        match longest {
-            Some(longest)
-                if !self.guarded && !case.request.approval.covers(&Hazard::StillConnected) =>
-            {
-                Err(self.wait(case, Awaited::Disconnect(longest)))
-            }
-            _ => Ok(()),
+            .filter_map(|(_, stream)| stream.closes_in());
+        match timeouts.max() {
+            Some(longest) => Err(self.wait(case, Awaited::Disconnect(longest))),
+            None => Ok(()),
         }
     }
 
+    /// A wait whose reason describes each standby that is still connected.
     fn wait(&self, case: Case<'_>, awaited: Awaited) -> Obstacle {
-        let each: Vec<_> = self
+        let connections: Vec<String> = self
             .connected
             .iter()
             .map(|(id, stream)| describe::connection(case, *id, stream))
             .collect();
         let why = format!(
             "nobody is promoted while a standby is connected to the old writer: {}",
-            each.join(" ")
+            connections.join(" ")
         );
         Obstacle::Wait { awaited, why }
     }
 
-    /// One step for each other region with a suspect. A guard that was shut down cleanly is unknown
-    /// to etcd and returns with its server, so a region without known guards is barred too.
+    /// One stop or bar for each other region with a suspect. A guard that was shut down cleanly is
+    /// unknown to etcd and returns with its server, so a region without known guards is barred too.
     pub fn guard_steps(&self, case: Case<'_>) -> Vec<Step> {
-        let mut regions: Vec<ServerId> = self
-            .suspects
-            .iter()
-            .copied()
-            .filter(|id| !case.is_in_requested_region(*id))
-            .collect();
-        regions.dedup_by_key(|id| case.region(*id));
-        regions
-            .into_iter()
-            .map(if self.guarded {
-                Step::StopByGuard
-            } else {
-                Step::Bar
-            })
-            .collect()
+        // A step names a region by one of its servers.
+        let mut servers = self.suspects.clone();
+        servers.retain(|id| !case.is_in_requested_region(*id));
+        servers.dedup_by_key(|id| case.region(*id));
+
+        let step = if self.guarded {
+            Step::StopByGuard
+        } else {
+            Step::Bar
+        };
+        servers.into_iter().map(step).collect()
     }
 }
 
+/// Refuses if a server has denied the login. That server is alive, and may be the writer.
+fn refuse_denied_login(case: Case<'_>) -> Result<(), Obstacle> {
+    let Some((id, absence)) = case.snapshot.absent().find(|(_, absence)| absence.denied) else {
+        return Ok(());
+    };
+
+    let why = format!(
+        "{} may be the writer and cannot be fenced: {}",
+        case.name(id),
+        absence.why
+    );
+    Err(Obstacle::refuse(why, RetryAdvice::Backoff))
+}
+
+/// Refuses if the writer that the candidate would replace can only be in the candidate's own
+/// region. The role moves only between regions.
+fn refuse_lost_writer_in_requested_region(
+    case: Case<'_>,
+    candidate: &ReportedState,
+    source: Option<Reachable<'_>>,
+) -> Result<(), Obstacle> {
+    let lacks_its_writer =
+        !candidate.is_primary() && (source.is_none() || case.is_outdated(candidate));
+    let may_be_elsewhere = !absent_in_other_regions(case).is_empty();
+    if !lacks_its_writer || may_be_elsewhere {
+        return Ok(());
+    }
+
+    let Some((id, absence)) = case.snapshot.absent().next() else {
+        return Ok(());
+    };
+    let why = format!(
+        "{} may be the writer and does not answer ({}), and the role moves only between \
+         regions: move it to another region, or remove that server from the configuration \
+         if it is gone for good",
+        case.name(id),
+        absence.why
+    );
+    Err(Obstacle::refuse(why, RetryAdvice::Backoff))
+}
+
+/// The absent servers outside the candidate's region.
+fn absent_in_other_regions(case: Case<'_>) -> Vec<(ServerId, &Absence)> {
+    case.snapshot
+        .absent()
+        .filter(|(id, _)| !case.is_in_requested_region(*id))
+        .collect()
+}
+
+/// Whether `unreachable_writer: promote` covers the absent servers of other regions. They must all
+/// be down and in one region, because otherwise this site itself may be cut off.
+fn policy_accepts_absent_servers(case: Case<'_>) -> bool {
+    let op = case.op();
+    let absent = absent_in_other_regions(case);
+    let are_all_down = absent.iter().all(|(_, absence)| absence.down);
+    let are_in_one_region = !case.spans_several_regions(absent.iter().map(|(id, _)| *id));
+
+    // A writer that cannot commit still answers the checks, so it is not lost.
+    let writer_answers_checks = op.writer_health == Some(WriterHealth::CannotCommit);
+
+    op.unreachable_writer == UnreachableWriter::Promote
+        && are_all_down
+        && are_in_one_region
+        && !writer_answers_checks
+}
+
+/// How much may be lost without an approval: the configured lag, plus the time for which the
+/// writer's log has been hanging.
+///
 /// The log of a hanging writer may end with a commit that it has neither sent nor acknowledged. A
 /// standby that is still connected does not fall further behind while that lasts.
-fn allowed_loss(case: Case<'_>, (_, candidate): Reachable<'_>) -> MaximumLag {
-    let hangs = case
+fn allowed_loss(case: Case<'_>, candidate: &ReportedState) -> MaximumLag {
+    let mut allowed = case.op().maximum_lag;
+
+    let writer_hangs = case
         .snapshot
         .absent()
         .all(|(_, absence)| absence.stuck == Some(Stuck::Hangs));
     let is_connected = candidate.stream.is_some() && case.snapshot.upstream(candidate).is_none();
 
-    // A guard ends the connection, and is asked only once the loss is accepted.
-    let has_asked_guard = case
-        .request
-        .done
-        .iter()
-        .any(|step| matches!(step, Step::StopByGuard(_)));
-    let log = if hangs && (is_connected || has_asked_guard) {
-        case.op().writer_log.as_ref()
-    } else {
-        None
-    };
-    let allowed = case.op().maximum_lag;
-    MaximumLag {
-        time: allowed.time + log.map_or(Duration::ZERO, |log| log.unchanged_for(case.snapshot.at)),
-        ..allowed
+    // A guard ends the connection, and is asked only once the loss is accepted. The second check
+    // must not refuse what the first one has accepted.
+    let is_stop = |step: &Step| matches!(step, Step::StopByGuard(_));
+    let has_asked_guard = case.request.done.iter().any(is_stop);
+
+    if writer_hangs
+        && (is_connected || has_asked_guard)
+        && let Some(log) = case.writer_log()
+    {
+        allowed.time += log.unchanged_for(case.snapshot.at);
     }
+    allowed
 }
 
-fn connected(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
+/// The standbys that have a connection whose sender is not among the reachable servers.
+fn standbys_connected_to_absent_server(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
     // A stuck writer keeps sending messages, which do not show that it works.
-    if case
+    let are_all_stuck = case
         .snapshot
         .absent()
-        .all(|(_, absence)| absence.stuck.is_some())
-    {
+        .all(|(_, absence)| absence.stuck.is_some());
+    if are_all_stuck {
         return Vec::new();
     }
 
-    let standbys = case
-        .snapshot
-        .reachable()
-        .filter(|(_, state)| case.snapshot.upstream(state).is_none());
-    standbys
-        .filter_map(|(id, state)| Some((id, state.stream.as_ref()?)))
-        .collect()
-}
-
-fn loss(
-    case: Case<'_>,
-    own @ (_, candidate): Reachable<'_>,
-    source: Option<Reachable<'_>>,
-) -> Option<Estimate> {
-    let is_usurped = case.is_usurper(source.unwrap_or(own));
-    let source = source.map(|(_, source)| source);
-    let timeline = candidate.timeline();
-    let position = candidate.log.position();
-    let is_recorded = candidate
-        .record
-        .as_ref()
-        .is_some_and(|record| !record.is_fence() && record.timeline == timeline);
-    let mut estimate = match candidate.log {
-        // It was promoted by hand, or by an attempt that ended before its record.
-        Log::Wal {
-            forked_at: Some(fork),
-            ..
-        } if candidate.is_primary() && !is_recorded => {
-            estimate(case, candidate, timeline.saturating_sub(1), fork)
+    let mut connected = Vec::new();
+    for (id, state) in case.snapshot.reachable() {
+        if let Some(stream) = &state.stream
+            && case.snapshot.upstream(state).is_none()
+        {
+            connected.push((id, stream));
         }
-        _ if candidate.role == WriteRole::Writer && !case.is_outdated(candidate) => Estimate {
-            at_least: None,
-            doubt: None,
-        },
-        _ => estimate(
-            case,
-            candidate,
-            timeline,
-            position.max(source.map_or(0, |source| source.log.position())),
-        ),
-    };
-
-    // The log describes one writer, and says nothing about what is lost with its unreachable rival.
-    let is_contested = case.op().writer_log.as_ref().is_some_and(|log| {
-        if candidate.is_primary() {
-            return log.is_contested()
-                && case
-                    .others(own.0)
-                    .any(|(other, _)| Some(other) == log.server());
-        }
-
-        // Patroni replaces a leader within its region. Between regions, only a recorded promotion
-        // decides.
-        let mut regions = case.snapshot.absent().map(|(id, _)| case.region(id));
-        let is_apart = regions
-            .next()
-            .is_some_and(|first| regions.any(|region| region != first));
-        log.is_contested() || (log.has_rival() && is_apart && !is_recorded)
-    });
-    if case
-        .snapshot
-        .absent()
-        .any(|(id, _)| case.op().have_diverged(id, own.0))
-    {
-        estimate.doubt.get_or_insert(Doubt::Rewound);
     }
-
-    let has_given_way = case.declaration(own.0).is_some_and(|it| it.is_fenced());
-    if is_contested
-        || has_given_way
-        || (is_usurped && (source.is_some() || estimate.at_least.is_none()))
-    {
-        estimate.doubt.get_or_insert(Doubt::Usurped);
-    }
-
-    if case
-        .snapshot
-        .absent()
-        .any(|(_, absence)| absence.stuck == Some(Stuck::HangsAndAcknowledges))
-    {
-        estimate.doubt.get_or_insert(Doubt::Unflushed);
-    }
-
-    // A fence proves nothing about a server that the same move may have promoted.
-    let fences = [Some(candidate), source]
-        .into_iter()
-        .flatten()
-        .filter(|state| case.has_foreign_fence(state));
-    let is_open = fences
-        .filter_map(|state| state.record.as_ref())
-        .any(|fence| {
-            case.snapshot
-                .absent()
-                .any(|(id, _)| case.region(id) != fence.region)
-        });
-    if is_open && estimate.doubt != Some(Doubt::NeverFollowed) {
-        estimate.doubt = Some(Doubt::UnfinishedMove);
-    }
-
-    (estimate.at_least.is_some() || estimate.doubt.is_some()).then_some(estimate)
+    connected
 }

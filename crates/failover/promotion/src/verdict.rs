@@ -77,6 +77,17 @@ impl Obstacle {
     }
 }
 
+impl Planned {
+    /// The result for a `reader` plan: without steps, the servers have their role already.
+    pub fn go_unless_empty(plan: AttemptPlan) -> Self {
+        if plan.steps.is_empty() {
+            Self::Already(plan)
+        } else {
+            Self::Go(plan)
+        }
+    }
+}
+
 impl From<Planned> for AttemptVerdict {
     fn from(planned: Planned) -> Self {
         match planned {
@@ -282,24 +293,20 @@ impl AttemptVerdict {
 impl std::fmt::Display for ChangeRefusal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.what)?;
-        if let Some(Statement {
-            region,
-            address,
-            database,
-            ..
-        }) = self.fix.first()
-        {
-            let database = if database.is_empty() {
-                String::new()
-            } else {
-                format!(", database {database}")
-            };
-            write!(f, "; on {region} ({address}{database}):")?;
+
+        // The place is named once, before the first statement.
+        if let Some(first) = self.fix.first() {
+            write!(f, "; on {} ({}", first.region, first.address)?;
+            if !first.database.is_empty() {
+                write!(f, ", database {}", first.database)?;
+            }
+            f.write_str("):")?;
         }
 
-        self.fix
-            .iter()
-            .try_for_each(|statement| write!(f, " {}", statement.sql))
+        for statement in &self.fix {
+            write!(f, " {}", statement.sql)?;
+        }
+        Ok(())
     }
 }
 

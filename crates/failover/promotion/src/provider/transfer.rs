@@ -87,15 +87,6 @@ fn ends_at(standby: &ReportedState, token: &DemotionToken) -> bool {
         if timeline == token.timeline && (1..=LAST_RECORD_MAX).contains(&replayed.saturating_sub(token.last_record)))
 }
 
-/// Whether the last record of a server is this execution's fence of the current writer.
-fn has_own_fence(case: Case<'_>, state: &ReportedState) -> bool {
-    state
-        .record
-        .as_ref()
-        .is_some_and(|record| record.is_fence())
-        && !case.has_foreign_fence(state)
-}
-
 /// Whether this attempt has requested the writer's demotion.
 fn has_demoted(case: Case<'_>) -> bool {
     case.request
@@ -111,7 +102,7 @@ pub fn demoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<(ServerId, 
     let (_, state) = case
         .candidate()
         .ok()
-        .filter(|(_, state)| has_own_fence(case, state))?;
+        .filter(|(_, state)| case.has_own_fence(state))?;
     let fence = state.record.as_ref()?;
     let old = request
         .op
@@ -201,7 +192,7 @@ impl<'a> Transfer<'a> {
                     || case
                         .snapshot
                         .state(writer)
-                        .is_some_and(|it| has_own_fence(case, it)) =>
+                        .is_some_and(|it| case.has_own_fence(it)) =>
             {
                 return Self::awaited(case, format!("{name} cannot be demoted: {why}"));
             }
@@ -217,7 +208,7 @@ impl<'a> Transfer<'a> {
         let demoted = declared.filter(|(_, it)| !it.is_primary());
 
         // Any other region's token is from an earlier move.
-        let fence = if has_own_fence(case, state) {
+        let fence = if case.has_own_fence(state) {
             state.record.as_ref()
         } else {
             None
@@ -243,7 +234,7 @@ impl<'a> Transfer<'a> {
         {
             // The other rules would take the restarting server for a lost writer.
             if has_demoted
-                && !has_own_fence(case, state)
+                && !case.has_own_fence(state)
                 && case.snapshot.state(old).is_none()
                 && case.request.patient
             {
@@ -311,7 +302,7 @@ impl<'a> Transfer<'a> {
         // A demotion leaves no such declaration, so the server was promoted again after it issued
         // the token.
         let was_fenced = case.declaration(old).is_some_and(Declaration::is_fenced);
-        has_own_fence(case, candidate) && !has_rival && !was_fenced
+        case.has_own_fence(candidate) && !has_rival && !was_fenced
     }
 
     /// The beginning of the question, if an operator must accept [`Hazard::WithoutDemotion`].
