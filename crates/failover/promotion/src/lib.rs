@@ -11,10 +11,23 @@
 //! and decide nothing themselves.
 //!
 //! Invariants: the crate performs no I/O and reads no clock, so equal inputs give equal verdicts. A
-//! plan that fences or stops a server ends with [`Step::Recheck`]. The caller then observes all
-//! servers again, and calls [`assess`] again with the steps that it has performed. Only the second
-//! plan promotes, so every rule is checked twice: before the fence, and immediately before the
-//! promotion.
+//! promotion's plan that fences or stops a server ends with [`Step::Recheck`]. The caller then
+//! observes all servers again, and calls [`assess`] again with the steps that it has performed. Only
+//! the second plan promotes, so every rule is checked twice: before the fence, and immediately
+//! before the promotion. `plan_invariants.rs` asserts this for every plan.
+//!
+//! Start reading at `assess` in `promote.rs`. The code uses these terms:
+//!
+//! | Term | Meaning |
+//! |---|---|
+//! | primary | a server that follows no other server, even if it is fenced |
+//! | writer | a primary that accepts the writes of applications |
+//! | candidate | the server to promote |
+//! | absent | a server that does not answer, or answers but cannot be fenced |
+//! | execution | one run of a workflow; each of its stages takes one or more attempts |
+//! | obligation | a fence that a promotion could not set, and that the daemon keeps attempting |
+//! | hazard | a risk that an operator must accept |
+//! | provider | a Kubernetes operator such as CloudNativePG, which changes the roles of its servers |
 
 mod cloud;
 mod compare_histories;
@@ -33,6 +46,7 @@ mod overwritten_log;
 mod patroni_members;
 pub mod patroni_rejoin;
 mod patroni_switchover;
+mod plan_invariants;
 mod profile;
 mod promote;
 pub mod provider;
@@ -96,7 +110,10 @@ use verdict::{Obstacle, Planned};
 pub fn assess(snapshot: &Snapshot, request: &Request<'_>) -> AttemptVerdict {
     let case = Case { snapshot, request };
     match decide(case) {
-        Ok(planned) => planned.into(),
+        Ok(planned) => {
+            plan_invariants::assert_valid(case, &planned);
+            planned.into()
+        }
         Err(obstacle) => obstacle.into(),
     }
 }

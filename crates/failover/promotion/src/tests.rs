@@ -2,6 +2,8 @@
 
 mod cascade;
 mod fitness;
+#[cfg(debug_assertions)]
+mod plan_invariants;
 mod provider;
 mod redis;
 mod rejoin;
