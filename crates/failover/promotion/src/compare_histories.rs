@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::snapshot::{Log, Reachable, ReportedState, Snapshot, WriteRole};
-use crate::fence_record::RejoinStage;
+use crate::fence_record::{FenceRecord, RejoinStage};
 
 /// The commits that one server has and another lacks. The variants are ordered by how much that may
 /// be.
@@ -27,12 +27,18 @@ impl Surplus {
     }
 }
 
-/// Which of two servers has the later recorded promotion in its history.
+/// Which of two servers has the later recorded promotion in its history. `Greater` means that
+/// `other` certainly lacks the last promotion of `one`. `Equal` also covers the case that the
+/// records do not decide.
 pub(super) fn compare_by_promotion(one: &ReportedState, other: &ReportedState) -> Ordering {
-    let lacks = |one: &ReportedState, other: &ReportedState| {
-        other.promotion().is_some_and(|token| one.predates(token))
-    };
-    lacks(other, one).cmp(&lacks(one, other))
+    let one_is_behind = other.promotion().is_some_and(|token| one.predates(token));
+    let other_is_behind = one.promotion().is_some_and(|token| other.predates(token));
+
+    match (one_is_behind, other_is_behind) {
+        (true, false) => Ordering::Less,
+        (false, true) => Ordering::Greater,
+        _ => Ordering::Equal,
+    }
 }
 
 /// Which of two servers has the newer history. Timelines alone are not enough: a manual promotion,
@@ -50,9 +56,9 @@ pub(super) fn newest_primary(snapshot: &Snapshot) -> Option<Reachable<'_>> {
 /// The server with the newest history. Ties go to a server that accepts writes, and then to the
 /// longest log.
 pub(super) fn newest<'a>(servers: impl Iterator<Item = Reachable<'a>>) -> Option<Reachable<'a>> {
-    let rank = |state: &ReportedState| (state.role == WriteRole::Writer, state.log.position());
+    let tie_breaker = |state: &ReportedState| (state.is_writer(), state.log.position());
     servers.max_by(|(_, one), (_, other)| {
-        compare_by_history(one, other).then(rank(one).cmp(&rank(other)))
+        compare_by_history(one, other).then(tie_breaker(one).cmp(&tie_breaker(other)))
     })
 }
 
@@ -63,19 +69,30 @@ pub(super) fn only_lags_behind(
     standby: &ReportedState,
     source: &ReportedState,
 ) -> bool {
-    // Two promotions can choose the same timeline, so the standby may follow a rival of `source`.
+    if standby.is_primary() || standby.stream.is_none() {
+        return false;
+    }
+
+    match standby.log {
+        Log::Wal { .. } => {
+            standby.timeline() == source.timeline() && !may_follow_rival(snapshot, standby, source)
+        }
+        Log::Gtids { .. } | Log::Offsets(_) => surplus(standby, source) == Surplus::None,
+    }
+}
+
+/// Whether a standby may get its log from a primary that `source` has replaced. Two promotions can
+/// choose the same timeline, so equal timelines do not exclude that.
+fn may_follow_rival(snapshot: &Snapshot, standby: &ReportedState, source: &ReportedState) -> bool {
     let origin = snapshot
         .upstream(standby)
         .and_then(|upstream| snapshot.chain(upstream).last());
-    let may_follow_rival = match origin.filter(|(_, origin)| origin.is_primary()) {
-        Some((_, primary)) => compare_by_promotion(primary, source).is_lt(),
-        None => source.is_primary() && snapshot.absent().next().is_some(),
-    };
-    let continues = match standby.log {
-        Log::Wal { .. } => standby.timeline() == source.timeline() && !may_follow_rival,
-        Log::Gtids { .. } | Log::Offsets(_) => surplus(standby, source) == Surplus::None,
-    };
-    !standby.is_primary() && standby.stream.is_some() && continues
+
+    match origin {
+        Some((_, origin)) if origin.is_primary() => compare_by_promotion(origin, source).is_lt(),
+        // The origin of the log is unknown, so it may be a server that does not answer.
+        _ => source.is_primary() && snapshot.absent().next().is_some(),
+    }
 }
 
 /// Whether the last promotion of `other` may lie in the part of a standby's log that it has not
@@ -91,11 +108,11 @@ pub(super) fn may_have_unreplayed_promotion(
             replayed,
             ..
         } => {
-            received > replayed
-                && other
-                    .record
-                    .as_ref()
-                    .is_some_and(|record| record.timeline <= *timeline)
+            let has_timeline_of_record = other
+                .record
+                .as_ref()
+                .is_some_and(|record| record.timeline <= *timeline);
+            received > replayed && has_timeline_of_record
         }
         Log::Gtids { executed, received } => executed != received,
         Log::Offsets(_) => false,
@@ -106,59 +123,60 @@ pub(super) fn may_have_unreplayed_promotion(
 pub(super) fn surplus(server: &ReportedState, other: &ReportedState) -> Surplus {
     match (&server.log, &other.log) {
         (
-            Log::Gtids { received, .. },
+            Log::Gtids { received: own, .. },
             Log::Gtids {
                 received: others, ..
             },
-        ) => Surplus::of(others.lacks(received)),
+        ) => Surplus::of(others.lacks(own)),
         (Log::Offsets(own), Log::Offsets(others)) => {
             others.lacks(own).map_or(Surplus::Unknown, Surplus::of)
         }
         _ if ends_at_shared_fence(server, other) => Surplus::None,
-        (
-            Log::Wal {
-                timeline,
-                received,
-                forked_at,
-                ..
-            },
-            Log::Wal {
-                timeline: others_timeline,
-                received: others,
-                forked_at: others_fork,
-                ..
-            },
-        ) => {
-            let beyond = |fork: &Option<u64>| match *fork {
-                Some(fork) if timeline.abs_diff(*others_timeline) == 1 => {
-                    Surplus::of(received.saturating_sub(fork))
-                }
-                _ => Surplus::Unknown,
-            };
-            match timeline.cmp(others_timeline) {
-                // A primary that is behind the fork was restored.
-                Ordering::Less
-                    if server.is_primary() && others_fork.is_some_and(|fork| *received < fork) =>
-                {
-                    Surplus::Unknown
-                }
-                Ordering::Less => beyond(others_fork),
-                Ordering::Greater => match forked_at {
-                    Some(fork) if others < fork && other.is_primary() => Surplus::Unknown,
-                    _ => beyond(&forked_at.map(|fork| fork.min(*others))),
-                },
-                // Each primary writes a log of its own, whatever the number of its timeline. One
-                // that is behind its standby was restored, and has overwritten an unknown part.
-                Ordering::Equal
-                    if server.is_primary() && (other.is_primary() || received < others) =>
-                {
-                    Surplus::Unknown
-                }
-                Ordering::Equal => Surplus::of(received.saturating_sub(*others)),
-            }
-        }
+        (Log::Wal { .. }, Log::Wal { .. }) => wal_surplus(server, other),
         _ => Surplus::Unknown,
     }
+}
+
+/// The bytes of log that `server` has and `other` lacks, judged by PostgreSQL's positions.
+fn wal_surplus(server: &ReportedState, other: &ReportedState) -> Surplus {
+    let own_end = server.log.position();
+    let others_end = other.log.position();
+
+    if server.timeline() == other.timeline() {
+        // Each primary writes a log of its own, whatever the number of its timeline. One that is
+        // behind its standby was restored, and has overwritten an unknown part.
+        if server.is_primary() && (other.is_primary() || own_end < others_end) {
+            return Surplus::Unknown;
+        }
+        return Surplus::of(own_end.saturating_sub(others_end));
+    }
+
+    // Different timelines can be compared only if one has forked directly from the other, at a
+    // known position.
+    let (older, newer) = if server.timeline() < other.timeline() {
+        (server, other)
+    } else {
+        (other, server)
+    };
+    let Log::Wal {
+        forked_at: Some(fork),
+        ..
+    } = newer.log
+    else {
+        return Surplus::Unknown;
+    };
+    if newer.timeline() - older.timeline() != 1 {
+        return Surplus::Unknown;
+    }
+
+    // A primary that is behind the fork was restored.
+    let older_end = older.log.position();
+    if older.is_primary() && older_end < fork {
+        return Surplus::Unknown;
+    }
+
+    let shared_end = fork.min(older_end);
+    Surplus::of(own_end.saturating_sub(shared_end))
 }
 
 /// Whether `candidate` has every commit of a primary that can commit no more.
@@ -174,26 +192,28 @@ pub(super) fn has_all_commits_of(candidate: &ReportedState, primary: &ReportedSt
 /// Whether the last commit of `server` is a fence that `other` has replayed. A fenced PostgreSQL
 /// server continues to write checkpoints, so its position proves nothing.
 fn ends_at_shared_fence(server: &ReportedState, other: &ReportedState) -> bool {
-    // One attempt may fence several servers, so the token alone does not identify a record.
-    let fence = |state: &ReportedState| {
-        let record = state
-            .record
-            .as_ref()
-            .filter(|record| record.stage == RejoinStage::Fenced)?;
-        Some((
-            record.token,
-            record.since,
-            record.timeline,
-            record.notes.promoted,
-            record.notes.own.clone(),
-        ))
+    let (Some(own), Some(others)) = (proven_fence(server), proven_fence(other)) else {
+        return false;
     };
 
     let is_replayed =
         matches!(server.log, Log::Wal { received, replayed, .. } if replayed >= received);
-    server.role != WriteRole::Writer
-        && is_replayed
-        && server.late_commits == 0
-        && fence(server).is_some()
-        && fence(server) == fence(other)
+    let is_last_commit = !server.is_writer() && is_replayed && server.late_commits == 0;
+
+    // One attempt may fence several servers, so the token alone does not identify a record.
+    let is_same_fence = own.token == others.token
+        && own.since == others.since
+        && own.timeline == others.timeline
+        && own.notes.promoted == others.notes.promoted
+        && own.notes.own == others.notes.own;
+
+    is_last_commit && is_same_fence
+}
+
+/// A server's record, if it is a fence that was completed.
+fn proven_fence(state: &ReportedState) -> Option<&FenceRecord> {
+    state
+        .record
+        .as_ref()
+        .filter(|record| record.stage == RejoinStage::Fenced)
 }

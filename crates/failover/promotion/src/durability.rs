@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_workflow::{Hazard, Lowered};
 
 use super::request::{Case, Request};
-use super::snapshot::{Concern, Defect, Reachable, Snapshot, WriteRole};
+use super::snapshot::{Concern, Defect, Reachable, Snapshot};
 use super::synchronous::Synchronous;
 use super::verdict::Commits;
 
@@ -16,6 +16,7 @@ const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
 /// What keeps the commits of a new writer waiting, and what the promotion does about it.
 #[derive(Debug, Default)]
 pub(super) struct Forecast {
+    /// How they come to be acknowledged.
     pub commits: Commits,
     /// The reason why they would wait for ever.
     pub blocker: Option<Defect>,
@@ -32,104 +33,103 @@ pub(super) struct Fitness {
 }
 
 impl<'a> Case<'a> {
+    /// Whether the configuration or an operator allows commits without a synchronous standby.
     fn may_commit_alone(self) -> bool {
         self.op().may_commit_alone || self.request.approval.covers(&Hazard::LowersDurability)
     }
 
-    /// The names under which other servers will connect to a new writer. `has_source`: its writer
-    /// still runs.
+    /// The servers that will connect to a new writer and are not connected yet, each with the name
+    /// under which it will connect. `old_writer_runs`: the server that they follow now keeps running.
     pub(super) fn followers(
         self,
-        writer: Reachable<'a>,
-        has_source: bool,
+        writer @ (writer_id, _): Reachable<'a>,
+        old_writer_runs: bool,
     ) -> Vec<(Reachable<'a>, &'a str)> {
-        let able = self
-            .others(writer.0)
-            .filter(|standby| self.cannot_follow(*standby, writer).is_none());
-        let named = able.filter_map(|standby @ (id, state)| {
-            // No trigger rejoins the servers in the writer's own region.
-            let rejoins = if self.region(id) == self.region(writer.0) {
-                None
-            } else {
-                state.profile.rejoins_as.as_deref()
-            };
-            let is_connected = self
-                .snapshot
-                .upstream(state)
-                .is_some_and(|(source, _)| source == writer.0);
-            let reconnects = if has_source {
-                None
-            } else {
-                state.profile.reconnects_as.as_deref()
-            };
-            let name = rejoins.or(reconnects);
-            if is_connected {
-                return None;
+        let mut followers = Vec::new();
+
+        for server @ (id, state) in self.others(writer_id) {
+            let is_connected = self.snapshot.upstream_id(state) == Some(writer_id);
+            if is_connected || self.cannot_follow(server, writer).is_some() {
+                continue;
             }
 
-            Some((standby, name?))
-        });
-        named.collect()
+            // No trigger rejoins the servers in the writer's own region. A standby that lists
+            // several hosts tries the next one only when its source is gone.
+            let is_in_other_region = self.region(id) != self.region(writer_id);
+            if is_in_other_region && let Some(name) = &state.profile.rejoins_as {
+                followers.push((server, name.as_str()));
+            } else if !old_writer_runs && let Some(name) = &state.profile.reconnects_as {
+                followers.push((server, name.as_str()));
+            }
+        }
+
+        followers
     }
 
+    /// Predicts whether the candidate's commits will be acknowledged once it is the writer.
     /// `is_planned`: the current writer works, so the move can be refused.
     pub(super) fn forecast(
         self,
-        candidate @ (id, own): Reachable<'a>,
+        candidate @ (id, state): Reachable<'a>,
         is_planned: bool,
     ) -> Forecast {
-        let Some(waits) = own
-            .profile
-            .synchronous
-            .as_ref()
-            .filter(|waits| !waits.is_met())
-        else {
-            return Forecast::default();
+        // 1. Does the candidate lack a synchronous standby at all?
+        let synchronous = match &state.profile.synchronous {
+            Some(synchronous) if !synchronous.is_met() => synchronous,
+            _ => return Forecast::default(),
         };
 
-        let with = |commits| Forecast {
-            commits,
+        let name = self.name(id);
+        let wait_for_standby = Forecast {
+            commits: Commits::Awaited(describe_waiting_commits(&name, synchronous)),
             ..Forecast::default()
         };
-        let lowered = Commits::Alone(Lowered {
-            setting: waits.setting.clone(),
-            was_altered: waits.was_altered,
-        });
-        let name = self.name(id);
-        let awaited = || Commits::Awaited(waiting(&name, waits));
-        if let Some(record) = self
-            .promotion_by_this_execution(candidate)
-            .filter(|record| record.notes.awaits_standby)
+        let commit_alone = Forecast {
+            commits: Commits::Alone(Lowered {
+                setting: synchronous.setting.clone(),
+                was_altered: synchronous.was_altered,
+            }),
+            ..Forecast::default()
+        };
+
+        // 2. If an earlier attempt has promoted it and expected a standby, keep waiting. Give up
+        // after `FOLLOWS_WITHIN` if that is allowed.
+        if let Some(record) = self.promotion_by_this_execution(candidate)
+            && record.notes.awaits_standby
         {
             let waited = Duration::try_from(self.snapshot.at.duration_since(record.since))
                 .unwrap_or_default();
-            let gives_up = waits.can_change && self.may_commit_alone() && waited >= FOLLOWS_WITHIN;
-            return with(if gives_up { lowered } else { awaited() });
+            let gives_up =
+                synchronous.can_change && self.may_commit_alone() && waited >= FOLLOWS_WITHIN;
+            return if gives_up {
+                commit_alone
+            } else {
+                wait_for_standby
+            };
         }
 
-        let followers: Vec<&str> = self
-            .followers(candidate, is_planned)
-            .into_iter()
-            .map(|(_, it)| it)
-            .collect();
-        if waits.is_met_with(&followers) {
-            return with(awaited());
+        // 3. Will enough standbys connect after the promotion?
+        let followers = self.followers(candidate, is_planned);
+        let follower_names: Vec<&str> = followers.into_iter().map(|(_, name)| name).collect();
+        if synchronous.is_met_with(&follower_names) {
+            return wait_for_standby;
         }
 
-        let blocker = hang(&name, waits, &followers);
-        if waits.can_change && self.op().may_commit_alone {
-            with(lowered)
-        } else if waits.can_change && !is_planned {
-            let blocker = Some(Defect {
-                concern: Concern::Note,
-                ..blocker
-            });
+        // 4. The commits would wait for ever. Switch the setting off if the configuration allows
+        // that. A failover may also do so with an approval.
+        let blocker = hang(&name, synchronous, &follower_names);
+        if synchronous.can_change && self.op().may_commit_alone {
+            commit_alone
+        } else if synchronous.can_change && !is_planned {
             Forecast {
-                commits: lowered,
-                blocker,
+                blocker: Some(Defect {
+                    concern: Concern::Note,
+                    ..blocker
+                }),
                 hazard: Some(Hazard::LowersDurability),
+                ..commit_alone
             }
-        } else if !waits.can_change && own.role == WriteRole::Writer {
+        } else if !synchronous.can_change && state.is_writer() {
             // The test commit reports the same, and an approval would change nothing.
             Forecast::default()
         } else {
@@ -145,28 +145,35 @@ impl<'a> Case<'a> {
 /// standbys that it waits for cannot rejoin while the writer is locked.
 pub fn awaited_standby(snapshot: &Snapshot, request: &Request<'_>) -> Option<String> {
     let case = Case { snapshot, request };
-    let candidate = case.candidate().ok()?;
-    case.promotion_by_this_execution(candidate)
-        .filter(|record| record.notes.awaits_standby)?;
-    let must_fence = case
-        .others(candidate.0)
-        .any(|(_, state)| state.role == WriteRole::Writer);
+    let candidate @ (candidate_id, _) = case.candidate().ok()?;
+    let record = case.promotion_by_this_execution(candidate)?;
+
+    // A second writer must be fenced at once, whatever the commits wait for.
+    let has_second_writer = case
+        .others(candidate_id)
+        .any(|(_, state)| state.is_writer());
+    if !record.notes.awaits_standby || has_second_writer {
+        return None;
+    }
+
     match case.forecast(candidate, false).commits {
-        Commits::Awaited(why) if !must_fence => Some(why),
-        _ => None,
+        Commits::Awaited(why) => Some(why),
+        Commits::Acknowledged | Commits::Alone(_) => None,
     }
 }
 
-fn waiting(name: &str, waits: &Synchronous) -> String {
+/// Says that the commits of the writer `name` wait, and how an operator can end that.
+fn describe_waiting_commits(name: &str, waits: &Synchronous) -> String {
     format!(
         "{name} is the writer, but its commits wait until a synchronous standby has rejoined: \
          synchronous_standby_names is {}. To commit without one, on {name}: {}",
         waits.literal(),
-        switch_off().join(" ")
+        statements_to_commit_alone().join(" ")
     )
 }
 
-fn switch_off() -> [String; 2] {
+/// The statements that let a server commit without a synchronous standby.
+fn statements_to_commit_alone() -> [String; 2] {
     [
         "ALTER SYSTEM SET synchronous_standby_names = '';",
         "SELECT pg_reload_conf();",
@@ -192,5 +199,5 @@ pub fn hang(name: &str, waits: &Synchronous, followers: &[&str]) -> Defect {
          there, and {followers} {name}",
         waits.literal()
     );
-    Defect::unfit("synchronous_standby_names", what).fix(switch_off())
+    Defect::unfit("synchronous_standby_names", what).fix(statements_to_commit_alone())
 }

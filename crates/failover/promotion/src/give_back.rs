@@ -9,20 +9,31 @@ use crate::compare_histories::{Surplus, compare_by_history, compare_by_promotion
 /// The servers whose applications this execution has shut out, and that no promotion has replaced.
 pub fn shut_out(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
     let case = Case { snapshot, request };
-    let fenced = snapshot.reachable().filter(|(id, state)| {
-        let is_own = state
-            .record
-            .as_ref()
-            .is_some_and(|fence| fence.region == case.region(*id));
+    let mut servers = Vec::new();
+
+    for server @ (id, state) in snapshot.reachable() {
         let is_replaced = case
-            .others(*id)
+            .others(id)
             .any(|(_, other)| compare_by_promotion(other, state).is_gt());
-        case.has_fenced_writer(state)
-            && is_own
-            && !is_replaced
-            && (state.role == WriteRole::Fenced || !state.shut_out.is_empty())
-    });
-    fenced.map(|(id, _)| id).collect()
+
+        // An interrupted fence leaves a writer at which some roles cannot log in.
+        let blocks_applications = state.role == WriteRole::Fenced || !state.shut_out.is_empty();
+
+        if is_fenced_old_writer(case, server) && blocks_applications && !is_replaced {
+            servers.push(id);
+        }
+    }
+
+    servers
+}
+
+/// Whether a server is the writer that this execution has fenced. A promoted standby has the same
+/// record, so the record must also name the server's region.
+fn is_fenced_old_writer(case: Case<'_>, (id, state): Reachable<'_>) -> bool {
+    let names_own_region = state
+        .recorded_fence()
+        .is_some_and(|fence| fence.region == case.region(id));
+    case.has_fenced_writer(state) && names_own_region
 }
 
 /// The server that becomes the writer again. No other server may be the writer, or become the
@@ -34,49 +45,54 @@ pub fn shut_out(snapshot: &Snapshot, request: &Request<'_>) -> Vec<ServerId> {
 pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId, String> {
     let case = Case { snapshot, request };
     if let Some((id, _)) = snapshot.absent().next() {
-        return Err(format!(
-            "{} does not answer, and may be the writer",
-            case.name(id)
-        ));
+        let name = case.name(id);
+        return Err(format!("{name} does not answer, and may be the writer"));
     }
 
-    let fenced = snapshot
+    let old_writer = snapshot
         .reachable()
-        .filter(|(_, state)| case.has_fenced_writer(state));
-    let mut fenced = fenced.filter(|(id, state)| {
-        state
-            .record
-            .as_ref()
-            .is_some_and(|fence| fence.region == case.region(*id))
-    });
-    let (id, writer) = fenced
-        .next()
-        .ok_or("this execution has not fenced the current writer")?;
-    if case.declaration(id).is_some_and(|own| !own.is_primary()) {
+        .find(|server| is_fenced_old_writer(case, *server));
+    let Some(old_writer @ (id, _)) = old_writer else {
+        return Err("this execution has not fenced the current writer".to_owned());
+    };
+    if case.is_declared_replica(id) {
         return Err(format!("{} is being demoted", case.name(id)));
     }
 
-    for (other, state) in case.others(id) {
-        let name = case.name(other);
-        if state.role == WriteRole::Writer
-            || compare_by_history(state, writer).is_gt()
-            || (case.is_in_requested_region(other) && state.is_primary())
-        {
-            return Err(format!("{name} was promoted"));
-        }
-
-        if (state.chosen || provider::may_be_promoted(case, other)) && !state.is_primary() {
-            return Err(format!("{name} was asked to become the writer"));
-        }
-
-        let is_beyond =
-            compare_by_promotion(state, writer).is_eq() && surplus(state, writer) != Surplus::None;
-        if is_beyond && case.is_in_requested_region(other) {
-            return Err(format!("{name} has commits that {} lacks", case.name(id)));
-        }
+    for other in case.others(id) {
+        refuse_possible_successor(case, other, old_writer)?;
     }
 
     Ok(id)
+}
+
+/// Refuses if a server has taken over from the old writer, or may still do so.
+fn refuse_possible_successor(
+    case: Case<'_>,
+    (id, state): Reachable<'_>,
+    (old_writer_id, old_writer): Reachable<'_>,
+) -> Result<(), String> {
+    let name = case.name(id);
+    let may_be_candidate = case.is_in_requested_region(id);
+
+    let has_newer_history = compare_by_history(state, old_writer).is_gt();
+    if state.is_writer() || has_newer_history || (may_be_candidate && state.is_primary()) {
+        return Err(format!("{name} was promoted"));
+    }
+
+    // Patroni and providers promote a standby some time after they were asked to.
+    if !state.is_primary() && (state.chosen || provider::may_be_promoted(case, id)) {
+        return Err(format!("{name} was asked to become the writer"));
+    }
+
+    let has_own_commits = compare_by_promotion(state, old_writer).is_eq()
+        && surplus(state, old_writer) != Surplus::None;
+    if may_be_candidate && has_own_commits {
+        let old_writer = case.name(old_writer_id);
+        return Err(format!("{name} has commits that {old_writer} lacks"));
+    }
+
+    Ok(())
 }
 
 /// Whether the writer that this execution has shut down may start as a primary again. It stays
@@ -91,30 +107,26 @@ pub fn may_resume(
 ) -> Result<(), String> {
     let case = Case { snapshot, request };
     if let Some((id, _)) = snapshot.absent().find(|(id, _)| *id != retired) {
-        return Err(format!(
-            "{} does not answer, and may be the writer",
-            case.name(id)
-        ));
+        let name = case.name(id);
+        return Err(format!("{name} does not answer, and may be the writer"));
     }
 
-    let may_lead = |(id, state): &Reachable<'_>| {
-        state.role == WriteRole::Writer || (case.is_in_requested_region(*id) && state.is_primary())
-    };
-    if let Some((id, _)) = case.others(retired).find(may_lead) {
-        return Err(format!("{} was promoted", case.name(id)));
+    for (id, state) in case.others(retired) {
+        let is_promoted_candidate = case.is_in_requested_region(id) && state.is_primary();
+        if state.is_writer() || is_promoted_candidate {
+            return Err(format!("{} was promoted", case.name(id)));
+        }
     }
 
-    let fence = case
-        .candidate()
-        .ok()
-        .and_then(|(_, state)| state.record.as_ref());
-    if fence.is_some_and(|fence| {
-        fence.is_fence()
-            && case.is_from_this_execution(fence)
-            && fence.region == case.region(retired)
-    }) {
-        Ok(())
-    } else {
-        Err("another execution has acted since the fence".to_owned())
+    // The retired server cannot show its record, but the candidate has replayed it.
+    let candidate = case.candidate().ok();
+    let fence = candidate.and_then(|(_, state)| state.recorded_fence());
+    let is_fence_current = fence.is_some_and(|fence| {
+        case.is_from_this_execution(fence) && fence.region == case.region(retired)
+    });
+    if !is_fence_current {
+        return Err("another execution has acted since the fence".to_owned());
     }
+
+    Ok(())
 }

@@ -8,7 +8,7 @@ use pointsman_workflow::Reopening;
 
 use crate::request::{Case, Request};
 use crate::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
-use crate::{AttemptVerdict, FenceRecord, amount, superseded};
+use crate::{AttemptVerdict, amount, superseded};
 
 /// What to do with a restarted writer.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,7 +36,9 @@ pub fn reopen(snapshot: &Snapshot, request: &Request<'_>, reopening: &Reopening)
     decide(Case { snapshot, request }, reopening).unwrap_or_else(ReopenVerdict::Refuse)
 }
 
+/// Applies the rules in order. The error is the reason why the server must stay read-only.
 fn decide(case: Case<'_>, reopening: &Reopening) -> Result<ReopenVerdict, String> {
+    // 1. Is the server still a read-only primary?
     let nodes = &case.op().nodes;
     let id = nodes
         .iter()
@@ -49,17 +51,19 @@ fn decide(case: Case<'_>, reopening: &Reopening) -> Result<ReopenVerdict, String
         WriteRole::Fenced => {}
     }
 
+    // 2. Is it still the writer that the daemon has seen, with all of its transactions?
     if case.snapshot.at >= reopening.expires {
         return Err("the attempt has expired".to_owned());
     }
     if let Some(AttemptVerdict::Stale(why)) = superseded(case.snapshot, case.request) {
         return Err(why);
     }
-    if writer.record.as_ref().is_some_and(FenceRecord::is_fence) {
+    if writer.recorded_fence().is_some() {
         return Err("a workflow has fenced it".to_owned());
     }
-    has_kept_its_position(writer, reopening)?;
+    refuse_lost_position(writer, reopening)?;
 
+    // 3. Is every other server its replica, so that none can have been promoted?
     if let Some((other, absence)) = case.snapshot.absent().next() {
         return Err(format!(
             "{} does not answer, and may be the writer ({})",
@@ -68,7 +72,7 @@ fn decide(case: Case<'_>, reopening: &Reopening) -> Result<ReopenVerdict, String
         ));
     }
     for other in case.others(id) {
-        is_replica_of(case, other, (id, writer))?;
+        refuse_unless_replica(case, other, (id, writer))?;
     }
 
     let replicas = case
@@ -83,7 +87,7 @@ fn decide(case: Case<'_>, reopening: &Reopening) -> Result<ReopenVerdict, String
 }
 
 /// Refuses a server that a crash or a restore has taken back behind its last observed position.
-fn has_kept_its_position(writer: &ReportedState, reopening: &Reopening) -> Result<(), String> {
+fn refuse_lost_position(writer: &ReportedState, reopening: &Reopening) -> Result<(), String> {
     const INCOMPARABLE: &str = "its GTIDs cannot be compared with those before its restart";
     let Log::Gtids { executed, .. } = &writer.log else {
         return Err(INCOMPARABLE.to_owned());
@@ -100,7 +104,7 @@ fn has_kept_its_position(writer: &ReportedState, reopening: &Reopening) -> Resul
 }
 
 /// Refuses a server that is not a read-only replica of the writer, or that is ahead of it.
-fn is_replica_of(
+fn refuse_unless_replica(
     case: Case<'_>,
     (id, state): Reachable<'_>,
     (writer_id, writer): Reachable<'_>,

@@ -399,6 +399,12 @@ impl<'a> Case<'a> {
         self.snapshot.declarations.get(id)?.as_ref().ok()
     }
 
+    /// Whether the provider is known to declare a server as a replica.
+    pub fn is_declared_replica(self, id: ServerId) -> bool {
+        self.declaration(id)
+            .is_some_and(|declaration| !declaration.is_primary())
+    }
+
     /// What the provider declares for a server, or why that declaration cannot be changed.
     pub fn changeable_declaration(self, id: ServerId) -> Result<&'a Declaration, String> {
         let declaration = match self.snapshot.declarations.get(id) {
