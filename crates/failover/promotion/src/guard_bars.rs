@@ -8,22 +8,19 @@ use std::collections::BTreeSet;
 
 use pointsman_workflow::{DatabaseOp, ExecutionId, NodeFenceRecord, Promotion};
 
-use crate::{Snapshot, WriteRole, execution_of};
+use crate::{ServerId, Snapshot, WriteRole, execution_of};
 
 /// Whether a region needs its bar no longer, because each of its servers is a standby that streams
 /// from the only writer, directly or through other standbys.
 pub fn may_lift_bar(snapshot: &Snapshot, op: &DatabaseOp, region: &str) -> bool {
-    let writers = snapshot
-        .reachable()
-        .filter(|(_, state)| state.role == WriteRole::Writer);
-    let follows_writer = |id| {
-        snapshot.state(id).is_some_and(|state| {
-            state.role == WriteRole::Standby && snapshot.gains_commits((id, state))
-        })
+    let follows_writer = |id: ServerId| {
+        snapshot
+            .state(id)
+            .is_some_and(|state| !state.is_primary() && snapshot.gains_commits((id, state)))
     };
 
     let mut servers = (0..op.nodes.len()).filter(|id| op.nodes[*id].region == region);
-    writers.count() == 1 && servers.all(follows_writer)
+    snapshot.writers().count() == 1 && servers.all(follows_writer)
 }
 
 /// What the daemon has recorded about the writer of one cluster.
@@ -70,6 +67,7 @@ pub struct BarPlan {
     lift: Lift,
 }
 
+/// Which bar of the writer's region is out of date.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Lift {
     None,
@@ -78,11 +76,28 @@ enum Lift {
     Any,
 }
 
+impl Lift {
+    /// Lifts the bars of executions that are older than the one in `by`.
+    fn older_than(by: &str) -> Self {
+        execution_number(by).map_or(Self::None, Self::Before)
+    }
+}
+
 impl BarPlan {
+    /// A plan that bars no region yet.
+    fn new(writer: &str, by: &str, lift: Lift) -> Self {
+        Self {
+            writer: writer.to_owned(),
+            by: by.to_owned(),
+            barred: BTreeSet::new(),
+            lift,
+        }
+    }
+
     /// Whether a bar of the writer's region is out of date. `by`: the execution and the stage that
     /// it names.
     pub fn lifts(&self, by: &str) -> bool {
-        let number = ExecutionId(execution_of(by).to_owned()).number();
+        let number = execution_number(by);
         match self.lift {
             Lift::None => false,
             Lift::Before(promotion) => number.is_some_and(|number| number < promotion),
@@ -102,114 +117,133 @@ impl WriterHistory {
         memories: &[NodeFenceRecord],
         spares_read_only: bool,
     ) -> Option<BarPlan> {
-        let has = |region: &str, role| {
-            servers
-                .iter()
-                .any(|it| it.region == region && it.role == role)
-        };
-        let writes = |region: &str| has(region, Some(WriteRole::Writer));
-        let may_be_promoted = |region: &str| {
-            servers
-                .iter()
-                .any(|it| it.region == region && it.role != Some(WriteRole::Standby))
-        };
-        let in_doubt = self
-            .open
-            .iter()
-            .rfind(|open| open.attempted && may_be_promoted(&open.region));
-        let (writer, by, lift) = match in_doubt {
-            Some(open) => {
-                let lift = if writes(&open.region) {
-                    before(&open.by)
-                } else {
-                    Lift::None
-                };
-                (open.region.clone(), open.by.clone(), lift)
-            }
-            None => match self.last_writer(servers, memories)? {
-                (writer, by, _) if self.open.is_empty() && writes(&writer) => {
-                    (writer, by, Lift::Any)
-                }
-                other => other,
-            },
-        };
+        let mut plan = self.locate_writer(servers, memories)?;
 
-        let needs_bar = |region: &str| {
-            if writes(region) {
+        // An open execution may give the role back to a fenced server.
+        let is_settled = self.open.is_empty();
+        let writer_works = accepts_writes(servers, &plan.writer);
+
+        for server in servers {
+            let needs_bar = if server.region == plan.writer {
+                false
+            } else if accepts_writes(servers, &server.region) {
                 // Without the promoted writer, an operator may have put this one in its place.
-                self.open.is_empty() && writes(&writer)
+                is_settled && writer_works
             } else {
-                // An open execution may give the role back to a fenced server.
-                has(region, None)
-                    || (spares_read_only
-                        && self.open.is_empty()
-                        && has(region, Some(WriteRole::Fenced)))
-            }
-        };
+                match server.role {
+                    None => true,
+                    Some(WriteRole::Fenced) => is_settled && spares_read_only,
+                    Some(WriteRole::Standby | WriteRole::Writer) => false,
+                }
+            };
 
-        let regions = servers.iter().map(|server| &server.region);
-        let barred = regions
-            .filter(|region| **region != writer && needs_bar(region))
-            .cloned()
-            .collect();
-        Some(BarPlan {
-            writer,
-            by,
-            barred,
-            lift,
-        })
+            if needs_bar {
+                plan.barred.insert(server.region.clone());
+            }
+        }
+
+        Some(plan)
     }
 
-    /// The region of the last promotion, and the stage that made it. The servers' records take
-    /// precedence if the daemon's state is behind.
+    /// The region that has the writer or may have it, as a plan that bars no region yet.
+    fn locate_writer(
+        &self,
+        servers: &[ObservedServer],
+        memories: &[NodeFenceRecord],
+    ) -> Option<BarPlan> {
+        // An open promotion may have happened, unless all servers of its region answer as standbys.
+        let may_have_happened = |open: &&OpenPromotion| {
+            let mut of_region = servers.iter().filter(|server| server.region == open.region);
+            open.attempted && of_region.any(|server| server.role != Some(WriteRole::Standby))
+        };
+        if let Some(open) = self.open.iter().rfind(may_have_happened) {
+            let lift = if accepts_writes(servers, &open.region) {
+                Lift::older_than(&open.by)
+            } else {
+                Lift::None
+            };
+            return Some(BarPlan::new(&open.region, &open.by, lift));
+        }
+
+        // If the last writer works and no promotion is open, nothing relies on a bar of its region.
+        let mut plan = self.last_writer(servers, memories)?;
+        if self.open.is_empty() && accepts_writes(servers, &plan.writer) {
+            plan.lift = Lift::Any;
+        }
+        Some(plan)
+    }
+
+    /// The region of the last completed move, as a plan that bars no region yet.
     fn last_writer(
         &self,
         servers: &[ObservedServer],
         memories: &[NodeFenceRecord],
-    ) -> Option<(String, String, Lift)> {
-        let records = memories
-            .iter()
-            .filter_map(|memory| memory.last_move.as_ref().ok()?.as_ref());
-        let newest = records
-            .filter_map(|it| Some((it.token, it.writer.as_ref()?, &it.by)))
-            .max();
-        let newer = newest.filter(|(token, ..)| {
-            self.promotion
-                .as_ref()
-                .is_none_or(|known| known.token.is_some_and(|known| known < *token))
-        });
-        let current = if self.superseded {
-            None
-        } else {
-            self.promotion.as_ref()
-        };
-        match (current, newer) {
-            (Some(known), _) if newer.is_none_or(|(_, region, _)| *region == known.region) => {
-                let by = format!("{}/{}", known.execution, known.stage);
-                Some((known.region.clone(), by.clone(), before(&by)))
-            }
-            (_, Some((_, region, by))) => Some((region.clone(), by.clone(), Lift::None)),
-            _ => {
-                let writers = servers
-                    .iter()
-                    .filter(|server| server.role == Some(WriteRole::Writer));
-                let mut regions: BTreeSet<_> =
-                    writers.map(|server| server.region.clone()).collect();
-                let only = regions.pop_first()?;
-                if !self.superseded || !regions.is_empty() {
-                    return None;
-                }
+    ) -> Option<BarPlan> {
+        // 1. The daemon's record counts, unless a server has a newer one that names another region.
+        let newer_record = self.newer_promotion_in_servers(memories);
+        if let Some(known) = &self.promotion
+            && !self.superseded
+            && newer_record.is_none_or(|(region, _)| region == known.region)
+        {
+            let by = format!("{}/{}", known.execution, known.stage);
+            return Some(BarPlan::new(&known.region, &by, Lift::older_than(&by)));
+        }
 
-                Some((only, "an operator's move".to_owned(), Lift::None))
+        // 2. The daemon's state is behind.
+        if let Some((region, by)) = newer_record {
+            return Some(BarPlan::new(region, by, Lift::None));
+        }
+
+        // 3. An operator has moved the writer. Its place is known if only one region accepts
+        // writes.
+        let writers = servers
+            .iter()
+            .filter(|server| server.role == Some(WriteRole::Writer));
+        let regions: BTreeSet<&str> = writers.map(|server| server.region.as_str()).collect();
+        if !self.superseded || regions.len() != 1 {
+            return None;
+        }
+        Some(BarPlan::new(
+            regions.first()?,
+            "an operator's move",
+            Lift::None,
+        ))
+    }
+
+    /// The region and the stage of the newest promotion in the servers' records, if the daemon
+    /// knows no promotion, or one with a lower token.
+    fn newer_promotion_in_servers<'a>(
+        &self,
+        memories: &'a [NodeFenceRecord],
+    ) -> Option<(&'a str, &'a str)> {
+        let mut promotions = Vec::new();
+        for memory in memories {
+            if let Ok(Some(record)) = &memory.last_move
+                && let Some(region) = &record.writer
+            {
+                promotions.push((record.token, region.as_str(), record.by.as_str()));
             }
         }
+        let (token, region, by) = promotions.into_iter().max()?;
+
+        let is_newer = match &self.promotion {
+            Some(known) => known.token.is_some_and(|known| known < token),
+            None => true,
+        };
+        is_newer.then_some((region, by))
     }
 }
 
-fn before(by: &str) -> Lift {
-    ExecutionId(execution_of(by).to_owned())
-        .number()
-        .map_or(Lift::None, Lift::Before)
+/// Whether a server of the region accepts writes.
+fn accepts_writes(servers: &[ObservedServer], region: &str) -> bool {
+    servers
+        .iter()
+        .any(|server| server.region == region && server.role == Some(WriteRole::Writer))
+}
+
+/// The number of the execution in a text of the form `execution/stage`.
+fn execution_number(by: &str) -> Option<u64> {
+    ExecutionId(execution_of(by).to_owned()).number()
 }
 
 #[cfg(test)]

@@ -121,115 +121,186 @@ pub struct Assessment {
 
 /// Decides what is wrong with a cluster, and what the daemon may do about it.
 pub fn assess(snapshot: &KnownRoles) -> Assessment {
-    let KnownRoles { servers, .. } = snapshot;
-    let role = |at: &usize| servers[*at].role;
-    let having = |is: fn(NodeRole) -> bool| {
-        (0..servers.len())
-            .filter(|at| is(role(at)))
-            .collect::<Vec<_>>()
-    };
-    let writers = having(|role| role == NodeRole::Writer);
-
-    // A primary whose commits hang, or that is read-only by default, lets applications in and may
-    // commit at any time.
-    let mut unfenced = having(|role| matches!(role, NodeRole::Writer | NodeRole::Stuck));
-    let absent = having(|role| matches!(role, NodeRole::Silent | NodeRole::Refuses));
+    let servers = &snapshot.servers;
     if servers.iter().all(|server| server.role == NodeRole::Silent) {
         return Assessment::default();
     }
 
-    let successor = if snapshot.spanning_patroni {
-        None
-    } else {
-        snapshot.successor.as_ref()
-    };
-    let promoted = successor.map_or(&[][..], |successor| &successor.servers);
-
-    // A provider's fence leaves a standby. If that is a primary again, the fence was reverted.
-    if snapshot.has_provider
-        && !snapshot.changing_roles
-        && promoted.iter().any(|at| writers.contains(at))
-    {
-        let fenced = having(|role| role == NodeRole::Fenced).into_iter();
-        unfenced.extend(fenced.filter(|at| !promoted.contains(at) && !servers[*at].fence_owed));
-        unfenced.sort_unstable();
+    // 1. Which servers let applications in, although the last promotion has replaced them?
+    let promoted = snapshot.promoted_servers();
+    let unfenced = snapshot.unfenced_primaries();
+    let mut replaced = Vec::new();
+    if snapshot.binding_successor().is_some() {
+        replaced.extend(unfenced.iter().filter(|id| !promoted.contains(id)));
     }
-
-    let replaced = unfenced
-        .iter()
-        .copied()
-        .filter(|at| successor.is_some() && !promoted.contains(at));
-    let replaced: Vec<usize> = replaced.collect();
-    let only_replaced = if unfenced.len() == 1 {
+    let sole_replaced_primary = if unfenced.len() == 1 {
         replaced.first().copied()
     } else {
         None
     };
 
     // A successor that has become a standby has handed the role over.
-    let usurper = if promoted.iter().any(|at| role(at) != NodeRole::Standby) {
-        only_replaced
-    } else {
-        None
-    };
-
-    let mut problems = Vec::new();
-    if writers.is_empty() && !(snapshot.hidden_writer && unfenced.is_empty()) {
-        problems.push(Problem::NoWriter);
-    }
-    if unfenced.len() > 1 {
-        problems.push(Problem::SeveralWriters(unfenced));
-    }
-
-    problems.extend(usurper.map(Problem::ReplacedWriter));
-    let may_write = |at: &usize| match role(at) {
-        NodeRole::Writer => true,
-        NodeRole::Silent => usurper.is_some() && promoted.contains(at),
-        _ => false,
-    };
-    let misdirected = snapshot.routes.iter().filter(|route| {
-        let own: Vec<usize> = (0..servers.len())
-            .filter(|at| servers[*at].region == route.region)
-            .collect();
-        // Applications in a region without a server connect to another region.
-        !writers.is_empty() && !own.is_empty() && !own.iter().any(may_write)
-    });
-    let misdirected: Vec<Route> = misdirected.cloned().collect();
-    if !misdirected.is_empty() {
-        problems.push(Problem::MisdirectedClients(misdirected));
-    }
-
-    let beside = |at: &usize| {
-        promoted
-            .iter()
-            .any(|own| servers[*own].region == servers[*at].region)
-    };
-    let owed: Vec<usize> = absent
+    let has_handed_over = promoted
         .iter()
-        .copied()
-        .filter(|at| servers[*at].fence_owed && beside(at))
-        .collect();
-    if !owed.is_empty() {
-        problems.push(Problem::UnfencedServers(owed));
-    }
-    if !snapshot.stranded.is_empty() {
-        problems.push(Problem::StrandedStandbys(snapshot.stranded.clone()));
+        .all(|id| servers[*id].role == NodeRole::Standby);
+    let usurper = if has_handed_over {
+        None
+    } else {
+        sole_replaced_primary
+    };
+
+    // 2. What must an operator know?
+    let problems = snapshot.problems(unfenced, usurper);
+
+    // 3. May the daemon fence the replaced servers again? Only while the successor works, so that
+    // the cluster keeps a writer.
+    let has_token = snapshot
+        .binding_successor()
+        .is_some_and(|successor| successor.has_token);
+    let may_restore =
+        has_token && snapshot.successor_accepts_writes() && snapshot.armed && snapshot.automation;
+
+    let mut restore = Vec::new();
+    if may_restore && !snapshot.changing_roles {
+        restore.extend(replaced.iter().filter(|id| !servers[**id].fence_owed));
     }
 
-    problems.extend(snapshot.commits_alone.map(Problem::LoweredDurability));
-
-    let may_restore = successor.is_some_and(|successor| successor.has_token)
-        && promoted.iter().any(|at| role(at) == NodeRole::Writer)
-        && snapshot.armed
-        && snapshot.automation;
-    let needs_obligation =
-        |at: &usize| may_restore && !snapshot.changing_roles && !servers[*at].fence_owed;
+    let all_answer = snapshot.absent_servers().is_empty();
     Assessment {
         conclusive: true,
         problems,
         may_restore,
-        restore: replaced.iter().copied().filter(needs_obligation).collect(),
-        superseded: only_replaced.is_some() && absent.is_empty() && !snapshot.changing_roles,
+        restore,
+        superseded: sole_replaced_primary.is_some() && all_answer && !snapshot.changing_roles,
+    }
+}
+
+impl KnownRoles {
+    /// The servers that have any of these roles.
+    fn servers_with(&self, roles: &[NodeRole]) -> Vec<usize> {
+        (0..self.servers.len())
+            .filter(|id| roles.contains(&self.servers[*id].role))
+            .collect()
+    }
+
+    /// The servers that are silent or refuse connections.
+    fn absent_servers(&self) -> Vec<usize> {
+        self.servers_with(&[NodeRole::Silent, NodeRole::Refuses])
+    }
+
+    /// The recorded successor, unless Patroni may move the writer without a record.
+    fn binding_successor(&self) -> Option<&Successor> {
+        if self.spanning_patroni {
+            None
+        } else {
+            self.successor.as_ref()
+        }
+    }
+
+    /// The servers that may be the writer according to the last promotion.
+    fn promoted_servers(&self) -> &[usize] {
+        match self.binding_successor() {
+            Some(successor) => &successor.servers,
+            None => &[],
+        }
+    }
+
+    fn successor_accepts_writes(&self) -> bool {
+        let is_writer = |id: &usize| self.servers[*id].role == NodeRole::Writer;
+        self.promoted_servers().iter().any(is_writer)
+    }
+
+    /// The primaries at which applications may be able to commit, in the order of the
+    /// configuration.
+    fn unfenced_primaries(&self) -> Vec<usize> {
+        // A primary whose commits hang, or that is read-only by default, lets applications in and
+        // may commit at any time.
+        let mut unfenced = self.servers_with(&[NodeRole::Writer, NodeRole::Stuck]);
+
+        // A provider's fence leaves a standby. If that is a primary again, the fence was reverted.
+        if self.has_provider && !self.changing_roles && self.successor_accepts_writes() {
+            for id in self.servers_with(&[NodeRole::Fenced]) {
+                if !self.promoted_servers().contains(&id) && !self.servers[id].fence_owed {
+                    unfenced.push(id);
+                }
+            }
+            unfenced.sort_unstable();
+        }
+
+        unfenced
+    }
+
+    /// Everything that an operator must know. `unfenced` is the result of
+    /// [`Self::unfenced_primaries`], and `usurper` accepts writes in place of the successor.
+    fn problems(&self, unfenced: Vec<usize>, usurper: Option<usize>) -> Vec<Problem> {
+        let mut problems = Vec::new();
+
+        let has_writer = !self.servers_with(&[NodeRole::Writer]).is_empty();
+        let may_have_hidden_writer = self.hidden_writer && unfenced.is_empty();
+        if !has_writer && !may_have_hidden_writer {
+            problems.push(Problem::NoWriter);
+        }
+        if unfenced.len() > 1 {
+            problems.push(Problem::SeveralWriters(unfenced));
+        }
+        if let Some(usurper) = usurper {
+            problems.push(Problem::ReplacedWriter(usurper));
+        }
+
+        let misdirected = self.routes_to_regions_without_writer(usurper.is_some());
+        if has_writer && !misdirected.is_empty() {
+            problems.push(Problem::MisdirectedClients(misdirected));
+        }
+
+        let awaiting_fence = self.awaiting_fence_in_successors_region();
+        if !awaiting_fence.is_empty() {
+            problems.push(Problem::UnfencedServers(awaiting_fence));
+        }
+        if !self.stranded.is_empty() {
+            problems.push(Problem::StrandedStandbys(self.stranded.clone()));
+        }
+        if let Some(server) = self.commits_alone {
+            problems.push(Problem::LoweredDurability(server));
+        }
+
+        problems
+    }
+
+    /// The routes to regions that have servers, none of which may accept writes. If a usurper has
+    /// taken the role, a silent successor may still be working for its own clients.
+    fn routes_to_regions_without_writer(&self, has_usurper: bool) -> Vec<Route> {
+        let may_write = |id: usize| match self.servers[id].role {
+            NodeRole::Writer => true,
+            NodeRole::Silent => has_usurper && self.promoted_servers().contains(&id),
+            _ => false,
+        };
+
+        let mut routes = Vec::new();
+        for route in &self.routes {
+            let servers: Vec<usize> = (0..self.servers.len())
+                .filter(|id| self.servers[*id].region == route.region)
+                .collect();
+
+            // Applications in a region without a server connect to another region.
+            if !servers.is_empty() && !servers.into_iter().any(may_write) {
+                routes.push(route.clone());
+            }
+        }
+        routes
+    }
+
+    /// The absent servers in the successor's region that an obligation has yet to fence.
+    fn awaiting_fence_in_successors_region(&self) -> Vec<usize> {
+        let has_successor = |region: &str| {
+            self.promoted_servers()
+                .iter()
+                .any(|id| self.servers[*id].region == region)
+        };
+
+        let mut servers = self.absent_servers();
+        servers
+            .retain(|id| self.servers[*id].fence_owed && has_successor(&self.servers[*id].region));
+        servers
     }
 }
 

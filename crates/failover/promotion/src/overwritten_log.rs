@@ -30,24 +30,32 @@ pub struct NextRecord {
 impl NextRecord {
     /// Reads the record at an offset of a log file.
     pub fn read(file: &[u8], offset: u64) -> Self {
-        let offset = match offset {
-            0 => FILE_HEADER,
-            _ if offset.is_multiple_of(PAGE) => offset + PAGE_HEADER,
-            _ => offset,
+        // A record begins after the header of its page.
+        let start = if offset == 0 {
+            FILE_HEADER
+        } else if offset.is_multiple_of(PAGE) {
+            offset + PAGE_HEADER
+        } else {
+            offset
         };
-        let rest = usize::try_from(offset)
+        let record = usize::try_from(start)
             .ok()
-            .and_then(|offset| file.get(offset..))
+            .and_then(|start| file.get(start..))
             .unwrap_or_default();
-        let previous = if PAGE - offset % PAGE >= 16 {
-            rest.get(8..).and_then(<[u8]>::first_chunk)
+
+        // Bytes 0 to 3 are the length, and bytes 8 to 15 are the position of the previous record.
+        let length = record
+            .first_chunk()
+            .map_or(0, |bytes| u32::from_ne_bytes(*bytes));
+        let left_on_page = PAGE - start % PAGE;
+        let previous = if left_on_page >= 16 {
+            record.get(8..).and_then(<[u8]>::first_chunk)
         } else {
             None
         };
+
         Self {
-            length: rest
-                .first_chunk()
-                .map_or(0, |bytes| u32::from_ne_bytes(*bytes).into()),
+            length: length.into(),
             previous: previous.map(|bytes| u64::from_ne_bytes(*bytes)),
         }
     }
@@ -55,14 +63,17 @@ impl NextRecord {
     /// Whether this is a record whose end has not arrived. A stream ends within a record only at
     /// the end of a page.
     fn is_unfinished(self, replayed: u64, received: u64) -> bool {
-        let with_page_headers =
-            self.length + (self.length / (PAGE - PAGE_HEADER) + 2) * FILE_HEADER;
-        let is_earlier =
-            |previous: u64| previous < replayed && replayed - previous <= 2 * RECORD_MAX;
-        received.is_multiple_of(PAGE)
-            && (RECORD_HEADER..=RECORD_MAX).contains(&self.length)
-            && replayed + with_page_headers > received
-            && self.previous.is_none_or(is_earlier)
+        // The bytes of another log would hardly look like the header of the next record.
+        let has_valid_length = (RECORD_HEADER..=RECORD_MAX).contains(&self.length);
+        let has_valid_link = self
+            .previous
+            .is_none_or(|previous| previous < replayed && replayed - previous <= 2 * RECORD_MAX);
+
+        // Each page that the record touches adds a header. This is an upper bound.
+        let pages = self.length / (PAGE - PAGE_HEADER) + 2;
+        let latest_end = replayed + self.length + pages * FILE_HEADER;
+
+        has_valid_length && has_valid_link && received.is_multiple_of(PAGE) && latest_end > received
     }
 }
 
@@ -88,11 +99,12 @@ pub fn log_is_intact(
         return Ok(());
     };
 
+    // The replay waits although log has arrived, so that log does not continue what was replayed.
     let is_stuck = received > replayed
         && awaited.is_some_and(|record| !record.is_unfinished(replayed, received));
-    let is_being_overwritten = snapshot
-        .upstream(own)
-        .is_some_and(|(upstream, _)| upstream == writer)
+
+    // A standby can be ahead of its own source only if that source was restored.
+    let is_being_overwritten = snapshot.upstream_id(own) == Some(writer)
         && own.timeline() == state.timeline()
         && received > state.log.position();
 

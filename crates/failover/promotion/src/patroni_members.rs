@@ -84,52 +84,55 @@ pub fn is_true_in_python(value: &serde_json::Value) -> bool {
 }
 
 impl Members {
-    /// `is_own`: whether a member is a server of the region that answers.
+    /// Decides how a region gets the writer. `is_own`: whether a member is a server of the region
+    /// that answers.
     pub(super) fn next(&self, region: &str, is_own: impl Fn(&Member) -> bool) -> Next<'_> {
-        if self
-            .members
-            .iter()
-            .any(|member| member.role == "standby_leader")
-        {
+        let with_role = |role: &str| self.members.iter().find(|member| member.role == role);
+        if with_role("standby_leader").is_some() {
             return Next::Not(format!(
                 "{region} is a standby cluster of its own: leave out `spans_regions`"
             ));
         }
 
-        let own: Vec<&Member> = self
-            .members
-            .iter()
-            .filter(|member| is_own(member))
-            .collect();
-        let leader = match self.members.iter().find(|member| member.role == "leader") {
-            Some(leader) if is_own(leader) => return Next::Leads(leader),
-            _ if self.pause => return Next::Not("Patroni is paused: patronictl resume".to_owned()),
-            Some(leader) => leader,
-            None => return Next::Wait,
+        // 1. Does the region lead already? If not, is there a leader that can hand over?
+        let leader = with_role("leader");
+        if let Some(leader) = leader
+            && is_own(leader)
+        {
+            return Next::Leads(leader);
+        }
+        if self.pause {
+            return Next::Not("Patroni is paused: patronictl resume".to_owned());
+        }
+        let Some(leader) = leader else {
+            return Next::Wait;
         };
-        if own.is_empty() {
-            return Next::Not(format!(
-                "Patroni lists no server of {region} that answers: write hosts and ports as \
-                 `patronictl list` shows them"
-            ));
+
+        // 2. Which members of the region would Patroni promote?
+        let has_synchronous_standbys = self.members.iter().any(Member::is_synchronous);
+        let mut eligible = Vec::new();
+        let mut blockers = Vec::new();
+        for member in self.members.iter().filter(|member| is_own(member)) {
+            match member.blocker(has_synchronous_standbys) {
+                Some(why) => blockers.push(why),
+                None => eligible.push(member),
+            }
         }
 
-        let synchronous = self.members.iter().any(Member::is_synchronous);
-        let fit = own
-            .iter()
-            .filter(|member| member.blocker(synchronous).is_none());
-        match fit.min_by_key(|member| member.lag.as_u64().unwrap_or(u64::MAX)) {
+        // 3. Choose the one with the least lag. An unknown lag counts as the highest.
+        let least_lagging = eligible
+            .into_iter()
+            .min_by_key(|member| member.lag.as_u64().unwrap_or(u64::MAX));
+        match least_lagging {
             Some(candidate) => Next::Switch { leader, candidate },
-            None => {
-                let why: Vec<String> = own
-                    .iter()
-                    .filter_map(|member| member.blocker(synchronous))
-                    .collect();
-                Next::Not(format!(
-                    "Patroni can promote no server in {region}: {}",
-                    why.join("; ")
-                ))
-            }
+            None if blockers.is_empty() => Next::Not(format!(
+                "Patroni lists no server of {region} that answers: write hosts and ports as \
+                 `patronictl list` shows them"
+            )),
+            None => Next::Not(format!(
+                "Patroni can promote no server in {region}: {}",
+                blockers.join("; ")
+            )),
         }
     }
 }

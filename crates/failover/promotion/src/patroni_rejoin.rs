@@ -12,7 +12,8 @@
 //! reinitialised by Patroni.
 //!
 //! A region whose Patroni is stopped, as under guards, enters `Detached` before its members start
-//! ([`while_stopped`]). Any member may then become the leader, so [`coverage`] corrects that choice.
+//! ([`while_stopped`]). Any member may then become the leader, so [`coverage`] corrects that
+//! choice.
 
 use serde::{Deserialize, Serialize};
 
@@ -172,8 +173,8 @@ pub struct StoppedRegion {
 }
 
 impl StoppedRegion {
-    /// Whether the agent may read and change the configuration without Patroni. A running primary is
-    /// demoted only after its commits were counted, and that needs Patroni's API.
+    /// Whether the agent may read and change the configuration without Patroni. A running primary
+    /// is demoted only after its commits were counted, and that needs Patroni's API.
     pub fn may_be_configured(self) -> bool {
         !self.spans_regions && !self.has_writer && !self.has_primary
     }
@@ -182,7 +183,8 @@ impl StoppedRegion {
 /// What to do about a [`StoppedRegion`] that may be configured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StoppedStep {
-    /// Enter [`Phase::Detached`], so that Patroni can start without promoting or rewinding a member.
+    /// Enter [`Phase::Detached`], so that Patroni can start without promoting or rewinding a
+    /// member.
     Detach,
     /// Wait until a guard or an operator starts Patroni.
     AwaitStart,
@@ -250,6 +252,7 @@ pub fn seems_to_follow(own: &ReportedState, writer: &ReportedState) -> bool {
 }
 
 impl Situation {
+    /// How a member relates to the writer. A server that is no member counts as silent.
     fn standing(&self, id: ServerId) -> Standing {
         self.members
             .iter()
@@ -268,7 +271,8 @@ impl Situation {
     }
 
     /// Whether the examination of the leader must begin with [`coverage`]. Before the leader is
-    /// detached, the logs may still grow. After [`Phase::Gathered`], the other members are not needed.
+    /// detached, the logs may still grow. After [`Phase::Gathered`], the other members are not
+    /// needed.
     pub fn compares_members(&self, has_no_source: bool) -> bool {
         has_no_source
             && self.patroni.is_standby_cluster
@@ -284,67 +288,92 @@ impl Situation {
             phase,
             ..
         } = self.patroni;
-        if phase.is_none()
-            && self
-                .members
-                .iter()
-                .all(|(_, standing)| *standing == Standing::CaughtUp)
-        {
+
+        // 1. Is the rejoin complete?
+        let have_all_caught_up = self
+            .members
+            .iter()
+            .all(|(_, standing)| *standing == Standing::CaughtUp);
+        if phase.is_none() && have_all_caught_up {
             return Next::Done;
         }
 
-        if let (Some(Phase::Copying { copy }), true) = (phase, is_standby_cluster) {
+        // 2. Is Patroni paused? During a copy, the agent has paused it.
+        if is_standby_cluster && let Some(Phase::Copying { copy }) = phase {
             return self.while_copying(copy);
         }
-
-        let is_gathered =
-            phase == Some(Phase::Gathered) && is_standby_cluster && !self.spans_regions;
-        let leader = match leader {
-            _ if is_paused => return Next::Wait(Awaited::Resumption),
-            _ if self.is_stalled
-                && self.has_foreign_history
-                && self.standing(self.local) == Standing::Silent =>
-            {
-                let leads = leader.is_none_or(|leader| leader == self.local) && !self.spans_regions;
-                return Next::Unblock {
-                    detaches: leads && is_standby_cluster && !is_gathered,
-                };
-            }
-            _ if is_gathered => return self.while_gathered(),
-            Some(leader) if self.spans_regions == (leader == self.writer) => leader,
-            _ => return Next::Wait(Awaited::Leader),
-        };
-
-        if self.spans_regions {
-            return self.for_members();
+        if is_paused {
+            return Next::Wait(Awaited::Resumption);
         }
 
-        let is_detached = matches!(phase, Some(Phase::Detached { .. }));
-        match self.standing(leader) {
-            Standing::Silent => Next::Wait(Awaited::Answer(leader)),
-            // Patroni is about to demote or to promote it.
-            standing if (standing == Standing::Primary) == is_standby_cluster => {
-                Next::Wait(Awaited::Role(leader))
+        // 3. Does the history of another timeline keep the agent's server from starting?
+        let is_gathered =
+            phase == Some(Phase::Gathered) && is_standby_cluster && !self.spans_regions;
+        let is_local_silent = self.standing(self.local) == Standing::Silent;
+        if self.is_stalled && self.has_foreign_history && is_local_silent {
+            let may_lead = leader.is_none_or(|leader| leader == self.local) && !self.spans_regions;
+            return Next::Unblock {
+                detaches: may_lead && is_standby_cluster && !is_gathered,
+            };
+        }
+
+        // 4. Is a copy being prepared?
+        if is_gathered {
+            return self.while_gathered();
+        }
+
+        // 5. A cluster over all regions must be led by the writer, and then only its members need
+        // attention. A region with a cluster of its own has another leader, which must follow
+        // first.
+        match leader {
+            Some(leader) if self.spans_regions && leader == self.writer => self.for_members(),
+            Some(leader) if !self.spans_regions && leader != self.writer => {
+                self.for_leader_of_region(leader)
             }
-            Standing::Behind if !is_detached => Next::Wait(Awaited::Replay(leader)),
-            Standing::CaughtUp if phase.is_none() => self.for_members(),
-            Standing::CaughtUp if phase == Some(Phase::Attached) => Next::Release,
-            Standing::Apart if phase == Some(Phase::Attached) && !self.is_stalled => {
-                Next::Wait(Awaited::Stream(leader))
-            }
-            // A member that is down may have commits of its own, and Patroni would rewind it on its
-            // return.
-            _ => match self
-                .members
-                .iter()
-                .find(|(_, standing)| *standing == Standing::Silent)
-            {
-                Some((silent, _)) => Next::Wait(Awaited::Answer(*silent)),
-                None => Next::ExamineLeader(leader),
-            },
+            _ => Next::Wait(Awaited::Leader),
         }
     }
 
+    /// The next step for a region that has a Patroni cluster of its own, with this leader.
+    fn for_leader_of_region(&self, leader: ServerId) -> Next {
+        let phase = self.patroni.phase;
+        let standing = self.standing(leader);
+        if standing == Standing::Silent {
+            return Next::Wait(Awaited::Answer(leader));
+        }
+
+        // The leader of a standby cluster is a standby, and any other leader is a primary. If that
+        // is not so, Patroni is about to demote or to promote it.
+        let is_primary = standing == Standing::Primary;
+        let should_be_primary = !self.patroni.is_standby_cluster;
+        if is_primary != should_be_primary {
+            return Next::Wait(Awaited::Role(leader));
+        }
+
+        let is_detached = matches!(phase, Some(Phase::Detached { .. }));
+        let is_attached = phase == Some(Phase::Attached);
+        match standing {
+            Standing::Behind if !is_detached => Next::Wait(Awaited::Replay(leader)),
+            Standing::CaughtUp if phase.is_none() => self.for_members(),
+            Standing::CaughtUp if is_attached => Next::Release,
+            Standing::Apart if is_attached && !self.is_stalled => {
+                Next::Wait(Awaited::Stream(leader))
+            }
+            _ => self.examine_once_all_answer(leader),
+        }
+    }
+
+    /// Examines the leader, but waits for silent members first. A member that is down may have
+    /// commits of its own, and Patroni would rewind it on its return.
+    fn examine_once_all_answer(&self, leader: ServerId) -> Next {
+        let mut members = self.members.iter();
+        match members.find(|(_, standing)| *standing == Standing::Silent) {
+            Some((silent, _)) => Next::Wait(Awaited::Answer(*silent)),
+            None => Next::ExamineLeader(leader),
+        }
+    }
+
+    /// The next step in [`Phase::Gathered`]: the agent's server must lead before it gets the copy.
     fn while_gathered(&self) -> Next {
         match self.standing(self.local) {
             Standing::Silent => Next::Wait(Awaited::Answer(self.local)),
@@ -354,6 +383,8 @@ impl Situation {
         }
     }
 
+    /// The next step in [`Phase::Copying`]: start the agent's server on the copy with this number,
+    /// make it the leader, and reinitialise the other members from it.
     fn while_copying(&self, copy: u32) -> Next {
         if self.copy != Some(copy) {
             Next::AbandonCopy
@@ -368,6 +399,7 @@ impl Situation {
         }
     }
 
+    /// The next step for the first member that has not caught up.
     fn for_members(&self) -> Next {
         let next = |(id, standing): &(ServerId, Standing)| match standing {
             Standing::CaughtUp => None,
@@ -401,17 +433,28 @@ pub fn for_leader(
     } else {
         None
     };
-    match (phase, plan) {
-        // Neither its data nor its source is wrong, so another round would change nothing.
-        (Some(Phase::Attached), None) if situation.patroni.names_writer => {
-            LeaderStep::Wait(Awaited::Stream(leader))
-        }
-        (None | Some(Phase::Attached | Phase::Copying { .. }), _) => LeaderStep::Detach(plan),
-        _ if !has_no_source => LeaderStep::Wait(Awaited::Role(leader)),
-        (_, Some(plan)) if plan.method == Method::Copy && leader == situation.local => {
+
+    // Neither its data nor its source is wrong, so another round would change nothing.
+    if phase == Some(Phase::Attached) && plan.is_none() && situation.patroni.names_writer {
+        return LeaderStep::Wait(Awaited::Stream(leader));
+    }
+
+    // Detach the region first, and wait until the leader has no source, so that its commits are
+    // final.
+    let is_detached = matches!(phase, Some(Phase::Detached { .. } | Phase::Gathered));
+    if !is_detached {
+        return LeaderStep::Detach(plan);
+    }
+    if !has_no_source {
+        return LeaderStep::Wait(Awaited::Role(leader));
+    }
+
+    // Patroni repoints and rewinds a leader. The agent makes a copy itself, on its own server.
+    match plan {
+        Some(plan) if plan.method == Method::Copy && leader == situation.local => {
             LeaderStep::Copy(plan)
         }
-        (_, Some(plan)) if plan.method == Method::Copy => LeaderStep::Gather,
+        Some(plan) if plan.method == Method::Copy => LeaderStep::Gather,
         _ => LeaderStep::Attach(plan),
     }
 }

@@ -8,7 +8,7 @@ use pointsman_config::{Lag, LagUnit};
 use pointsman_workflow::{Act, Approval, DatabaseOp, DatabaseRole, ReadinessFinding};
 
 use super::request::{Case, Request};
-use super::snapshot::{Concern, Defect, Log, Reachable, ServerId, Snapshot, Stream, WriteRole};
+use super::snapshot::{Concern, Defect, Log, Reachable, ServerId, Snapshot, Stream};
 use super::verdict::{AttemptVerdict, ChangeRefusal};
 use super::{amount, assess};
 use crate::compare_histories::newest_primary;
@@ -48,20 +48,20 @@ impl Stream {
 impl Defect {
     /// The defect if standby `name` delays its replay on purpose.
     pub fn of_delay(name: &str, delay: Duration, setting: &str) -> Option<Self> {
+        if delay.is_zero() {
+            return None;
+        }
+
+        let concern = if delay > DELAY_MAX {
+            Concern::Readiness
+        } else {
+            Concern::Note
+        };
         let what = format!(
             "{name} replays the log {} late, and a promotion waits for it: {setting}",
             show_span(delay)
         );
-        (!delay.is_zero()).then(|| {
-            Self::new(
-                if delay > DELAY_MAX {
-                    Concern::Readiness
-                } else {
-                    Concern::Note
-                },
-                what,
-            )
-        })
+        Some(Self::new(concern, what))
     }
 }
 
@@ -74,108 +74,63 @@ pub fn readiness(
     earlier: &Snapshot,
     op: &DatabaseOp,
 ) -> Vec<ReadinessFinding> {
-    let request = trial(op, snapshot);
+    let request = trial_request(op, snapshot);
     let case = Case {
         snapshot,
         request: &request,
     };
-    let mut found = Findings::default();
+    let mut findings = Findings::default();
+
+    // 1. The servers that do not answer.
     for (id, absence) in snapshot.absent() {
-        found.add(ReadinessFinding::stops(format!(
-            "{} cannot be inspected: {}",
-            case.name(id),
-            absence.why
-        )));
+        let what = format!("{} cannot be inspected: {}", case.name(id), absence.why);
+        findings.add(ReadinessFinding::stops(what));
     }
 
-    let writer = newest_primary(snapshot).filter(|(_, state)| state.role == WriteRole::Writer);
-    if writer.is_none() && case.all_answer() {
-        found.add(ReadinessFinding::stops("no server is the writer"));
-    }
-
-    let spans = op.spanning_patroni().is_some();
+    // 2. The writer. Its defects stop a move to any region.
+    let writer = newest_primary(snapshot).filter(|(_, state)| state.is_writer());
     if let Some(writer) = writer {
-        let concerns = [
-            Concern::Cluster,
-            Concern::Access,
-            Concern::Fence,
-            Concern::Handover,
-            Concern::Readiness,
-        ];
-        found.refusals(
-            case.refusals_for(writer, &concerns[..if spans { 3 } else { 5 }]),
-            true,
-            None,
-        );
+        let mut concerns = vec![Concern::Cluster, Concern::Access, Concern::Fence];
+        if op.spanning_patroni().is_none() {
+            concerns.extend([Concern::Handover, Concern::Readiness]);
+        }
+        findings.add_refusals(case.refusals_for(writer, &concerns), true, None);
+    } else if case.all_answer() {
+        findings.add(ReadinessFinding::stops("no server is the writer"));
     }
 
-    let writer_region = writer.map(|(id, _)| case.region(id));
-    for server @ (id, state) in snapshot
-        .reachable()
-        .filter(|(id, _)| writer.is_none_or(|(writer, _)| writer != *id))
-    {
-        let region = case.region(id);
-
-        // The other servers of a region take over only if its candidate cannot.
-        let stops = writer_region != Some(region) && candidate(case, region) == Some(id);
-        let to = Some(region.to_owned());
-        found.refusals(case.refusals_for(server, &[Concern::Cluster]), true, None);
-        found.refusals(
-            case.refusals_for(server, &[Concern::Access]),
-            stops,
-            to.clone(),
-        );
-        if stops {
-            found.verdict(move_to(snapshot, op, id), &case.name(id), to.clone());
-        }
-        if spans {
-            continue;
-        }
-        if !state.is_primary() {
-            found.compare(case, server, writer, stops);
-        }
-
-        let concerns = [Concern::Promotion, Concern::Handover, Concern::Readiness];
-        found.refusals(
-            case.refusals_for(server, &concerns[if state.is_primary() { 2 } else { 0 }..]),
-            stops,
-            to.clone(),
-        );
-        let lag = writer.and_then(|(writer, _)| lag(case, server, &earlier.state(writer)?.log));
-        let stalled = if stops { None } else { state.stalled.as_ref() };
-        let stalled = stalled.map(|why| format!("{} does not replicate: {why}", case.name(id)));
-        for what in lag.into_iter().chain(stalled) {
-            found.add(ReadinessFinding {
-                stops,
-                to: to.clone(),
-                ..ReadinessFinding::advice(what)
-            });
+    // 3. Each other server, as the next writer.
+    let writer_id = writer.map(|(id, _)| id);
+    for server @ (id, _) in snapshot.reachable() {
+        if writer_id != Some(id) {
+            findings.inspect_successor(case, server, writer, earlier);
         }
     }
 
+    // 4. What stops no move, but is worth knowing.
     for server in snapshot.reachable() {
-        found.refusals(case.refusals_for(server, &[Concern::Note]), false, None);
+        findings.add_refusals(case.refusals_for(server, &[Concern::Note]), false, None);
     }
-
     for id in 0..snapshot.declarations.len() {
-        let notes = case.declaration(id).into_iter().flat_map(|it| &it.notes);
-        notes.for_each(|note| {
-            found.add(ReadinessFinding::advice(format!(
-                "{}: {note}",
-                case.name(id)
-            )));
-        });
+        let Some(declaration) = case.declaration(id) else {
+            continue;
+        };
+        for note in &declaration.notes {
+            let what = format!("{}: {note}", case.name(id));
+            findings.add(ReadinessFinding::advice(what));
+        }
+    }
+    if let Some((writer, _)) = writer
+        && let Some(what) = describe_stranded_standbys(case, writer)
+    {
+        findings.add(ReadinessFinding::advice(what));
     }
 
-    if let Some(what) = left_standbys(case, writer) {
-        found.add(ReadinessFinding::advice(what));
-    }
-
-    found.0
+    findings.0
 }
 
 /// A request that no record supersedes, and that nobody has approved.
-pub(super) fn trial<'a>(op: &'a DatabaseOp, snapshot: &Snapshot) -> Request<'a> {
+pub(super) fn trial_request<'a>(op: &'a DatabaseOp, snapshot: &Snapshot) -> Request<'a> {
     Request {
         op,
         act: Act::Apply,
@@ -192,95 +147,110 @@ pub(super) fn trial<'a>(op: &'a DatabaseOp, snapshot: &Snapshot) -> Request<'a> 
 }
 
 /// The server of a region that an execution would choose now: the first standby that replicates and
-/// can be promoted.
-pub(super) fn candidate(case: Case<'_>, region: &str) -> Option<ServerId> {
-    let servers = case
-        .snapshot
-        .reachable()
-        .filter(|(id, _)| case.region(*id) == region);
-    let rank = |(id, state): &Reachable<'_>| {
-        let is_unfit = state
+/// can be promoted, or else the server that comes closest to that.
+pub(super) fn preferred_server(case: Case<'_>, region: &str) -> Option<ServerId> {
+    // The worst drawback comes first, and the order of the configuration breaks a tie.
+    let drawbacks = |(id, state): &Reachable<'_>| {
+        let cannot_be_promoted = state
             .defects
             .iter()
             .any(|defect| defect.concern == Concern::Promotion);
         (
             state.is_primary(),
-            is_unfit,
+            cannot_be_promoted,
             state.profile.is_last_choice,
             state.stalled.is_some(),
             *id,
         )
     };
 
-    servers.min_by_key(rank).map(|(id, _)| id)
+    let servers = case
+        .snapshot
+        .reachable()
+        .filter(|(id, _)| case.region(*id) == region);
+    servers.min_by_key(drawbacks).map(|(id, _)| id)
 }
 
-/// The verdict of a move to this server.
-pub(super) fn move_to(snapshot: &Snapshot, op: &DatabaseOp, id: ServerId) -> AttemptVerdict {
+/// The verdict that the first attempt of a move to this server would get.
+pub(super) fn assess_move_to(snapshot: &Snapshot, op: &DatabaseOp, id: ServerId) -> AttemptVerdict {
     let mut op = DatabaseOp {
         role: DatabaseRole::Writer,
         region: op.nodes[id].region.clone(),
         ..op.clone()
     };
     let mut snapshot = snapshot.clone();
-    let first = op
+
+    // An operation promotes the first server of its region, so put this server there.
+    let first_of_region = op
         .nodes
         .iter()
         .position(|node| node.region == op.region)
         .unwrap_or(id);
-    op.nodes.swap(first, id);
-    snapshot.servers.swap(first, id);
-    assess(&snapshot, &trial(&op, &snapshot))
+    op.nodes.swap(first_of_region, id);
+    snapshot.servers.swap(first_of_region, id);
+
+    assess(&snapshot, &trial_request(&op, &snapshot))
 }
 
-fn lag(case: Case<'_>, (id, standby): Reachable<'_>, writer: &Log) -> Option<String> {
+/// The warning if a standby lags behind the writer's log by more than a failover may lose.
+fn describe_lag(case: Case<'_>, (id, standby): Reachable<'_>, writer_log: &Log) -> Option<String> {
     let op = case.op();
-    let behind = writer.position().saturating_sub(standby.log.position());
+    let behind = writer_log.position().saturating_sub(standby.log.position());
+    if standby.is_primary() || behind <= op.maximum_lag.log {
+        return None;
+    }
+
     let size = if op.unit() == LagUnit::Bytes {
         Lag::Bytes(behind).to_string()
     } else {
         amount(behind, op.unit())
     };
-    (!standby.is_primary() && behind > op.maximum_lag.log).then(|| {
-        format!(
-            "{} is {size} behind: if the writer were lost now, an operator would be asked \
-             (maximum_lag_on_failover)",
-            case.name(id)
-        )
-    })
+    Some(format!(
+        "{} is {size} behind: if the writer were lost now, an operator would be asked \
+         (maximum_lag_on_failover)",
+        case.name(id)
+    ))
 }
 
-/// The finding if a standby would have no synchronous standby of its own after the loss of a
-/// region.
-fn without_region(
+/// The finding if a standby, once promoted, would have no synchronous standby of its own after the
+/// loss of `lost_region`.
+fn find_missing_synchronous_standby(
     case: Case<'_>,
-    own @ (id, state): Reachable<'_>,
-    lost: &str,
+    standby @ (id, state): Reachable<'_>,
+    lost_region: &str,
 ) -> Option<ReadinessFinding> {
-    let waits = state.profile.synchronous.as_ref()?;
     let op = case.op();
-    let left = case
-        .followers(own, false)
-        .into_iter()
-        .filter(|((other, _), _)| case.region(*other) != lost);
-    if waits.is_met_with(&left.map(|(_, name)| name).collect::<Vec<_>>()) {
+    let synchronous = state.profile.synchronous.as_ref()?;
+
+    let mut surviving_followers = Vec::new();
+    for ((follower, _), name) in case.followers(standby, false) {
+        if case.region(follower) != lost_region {
+            surviving_followers.push(name);
+        }
+    }
+    if synchronous.is_met_with(&surviving_followers) {
         return None;
     }
 
-    let alone = format!(
-        "if {lost} is lost, {} has no synchronous standby",
+    // A promotion can switch the setting off, but needs an approval unless that is configured.
+    let problem = format!(
+        "if {lost_region} is lost, {} has no synchronous standby",
         case.name(id)
     );
-    if waits.can_change {
-        let what = format!(
-            "{alone}, and commits alone only after an approval (without_synchronous_standby)"
-        );
-        return (!op.may_commit_alone).then(|| ReadinessFinding::advice(what));
+    if synchronous.can_change {
+        if op.may_commit_alone {
+            return None;
+        }
+        return Some(ReadinessFinding::advice(format!(
+            "{problem}, and commits alone only after an approval (without_synchronous_standby)"
+        )));
     }
 
+    // Pointsman's role may not change the setting. That is an error if the configuration relies on
+    // it.
     let user = op.nodes[id].target.user.replace('"', "\"\"");
     let what = format!(
-        "{alone}, and its commits wait until an operator changes synchronous_standby_names"
+        "{problem}, and its commits wait until an operator changes synchronous_standby_names"
     );
     let defect = Defect::new(Concern::Note, what).fix_on_writer(format!(
         "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO \"{user}\"; \
@@ -293,49 +263,52 @@ fn without_region(
     })
 }
 
-/// The standbys that a move leaves at the old writer.
-fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String> {
+/// The warning if a move to one standby would leave the writer's other standbys at the old writer.
+fn describe_stranded_standbys(case: Case<'_>, writer: ServerId) -> Option<String> {
     let op = case.op();
-    let (writer, _) = writer?;
-    let is_repointed =
-        op.spanning_patroni().is_some() || op.provider().is_some() || op.repoints_servers();
-    let direct = case.others(writer).filter(|(_, state)| {
-        !state.is_primary()
-            && case
-                .snapshot
-                .upstream(state)
-                .is_none_or(|(upstream, _)| upstream == writer)
+
+    // A standby with an unknown source counts as one of the writer.
+    let mut standbys: Vec<Reachable<'_>> = case.others(writer).collect();
+    standbys.retain(|(_, state)| {
+        let upstream = case.snapshot.upstream_id(state);
+        !state.is_primary() && upstream.is_none_or(|upstream| upstream == writer)
     });
-    let is_repointed = is_repointed
-        || direct
-            .clone()
-            .all(|(_, state)| state.profile.rejoins_as.is_some());
-    let names: Vec<String> = direct.map(|(id, _)| case.name(id)).collect();
-    if op.cloud().is_some() {
-        let advice =
-            "after the promotion of one of them, the others must be replaced by new replicas";
-        return (names.len() > 1).then(|| {
-            format!(
-                "{} replicate from {}: {advice}",
-                names.join(" and "),
-                case.name(writer)
-            )
-        });
+    if standbys.len() < 2 {
+        return None;
     }
 
-    (!is_repointed && names.len() > 1).then(|| {
-        format!(
-            "{} replicate from {}: after a move to one of them the other standbys cannot follow \
-             the new writer until you or a `role: standby` stage repoint them{}",
-            names.join(" and "),
-            case.name(writer),
-            if op.properties().may_need_pg_rewind {
-                ", and may need pg_rewind"
-            } else {
-                ""
-            }
-        )
-    })
+    let names: Vec<String> = standbys.iter().map(|(id, _)| case.name(*id)).collect();
+    let topology = format!(
+        "{} replicate from {}",
+        names.join(" and "),
+        case.name(writer)
+    );
+    if op.cloud().is_some() {
+        return Some(format!(
+            "{topology}: after the promotion of one of them, the others must be replaced by new \
+             replicas"
+        ));
+    }
+
+    let are_repointed_automatically = op.spanning_patroni().is_some()
+        || op.provider().is_some()
+        || op.repoints_servers()
+        || standbys
+            .iter()
+            .all(|(_, state)| state.profile.rejoins_as.is_some());
+    if are_repointed_automatically {
+        return None;
+    }
+
+    let rewind = if op.properties().may_need_pg_rewind {
+        ", and may need pg_rewind"
+    } else {
+        ""
+    };
+    Some(format!(
+        "{topology}: after a move to one of them the other standbys cannot follow the new writer \
+         until you or a `role: standby` stage repoint them{rewind}"
+    ))
 }
 
 /// Findings, each listed once.
@@ -343,88 +316,166 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
 struct Findings(Vec<ReadinessFinding>);
 
 impl Findings {
+    /// Adds a finding, unless one with the same text is listed. If the repeated finding stops a
+    /// move to another region than the listed one names, the listed one now stops every move.
     fn add(&mut self, finding: ReadinessFinding) {
-        match self.0.iter_mut().find(|known| known.what == finding.what) {
-            Some(known) if known.to != finding.to && finding.stops => {
-                known.stops = true;
-                known.to = None;
-            }
-            Some(_) => {}
-            None => self.0.push(finding),
+        let Some(listed) = self.0.iter_mut().find(|listed| listed.what == finding.what) else {
+            self.0.push(finding);
+            return;
+        };
+
+        if finding.stops && listed.to != finding.to {
+            listed.stops = true;
+            listed.to = None;
         }
     }
 
-    fn refusals(&mut self, refusals: Vec<ChangeRefusal>, stops: bool, to: Option<String>) {
+    /// Adds one finding for each refusal. `stops`: it stops a move. `to`: it concerns only a move
+    /// to this region.
+    fn add_refusals(&mut self, refusals: Vec<ChangeRefusal>, stops: bool, to: Option<&str>) {
         for ChangeRefusal { what, fix, .. } in refusals {
             self.add(ReadinessFinding {
                 stops,
-                to: to.clone(),
+                to: to.map(str::to_owned),
                 ..ReadinessFinding::advice(what).with_fix(fix)
             });
         }
     }
 
-    /// What a comparison with the other servers finds about a standby as the next writer. `stops`:
-    /// a move would choose it.
-    fn compare(
+    /// Adds what would keep a server other than the writer from taking over.
+    fn inspect_successor(
         &mut self,
         case: Case<'_>,
-        own @ (id, _): Reachable<'_>,
+        server @ (id, state): Reachable<'_>,
         writer: Option<Reachable<'_>>,
-        stops: bool,
+        earlier: &Snapshot,
     ) {
-        let to = Some(case.region(id).to_owned());
-        for defect in case.defects_as_writer(own) {
-            if matches!(defect.concern, Concern::Unfit | Concern::Note) {
-                let is_unfit = defect.concern == Concern::Unfit;
-                let unfit_target = if is_unfit { to.clone() } else { None };
-                self.refusals(
-                    vec![case.refusal(id, &defect)],
-                    stops && is_unfit,
-                    unfit_target,
-                );
-            }
+        let region = case.region(id);
+        let to = Some(region);
+
+        // The other servers of a region take over only if its candidate cannot, so their defects
+        // stop no move.
+        let is_in_writers_region = writer.is_some_and(|(writer, _)| case.region(writer) == region);
+        let is_candidate = !is_in_writers_region && preferred_server(case, region) == Some(id);
+
+        // 1. Would a planned move to it succeed?
+        self.add_refusals(case.refusals_for(server, &[Concern::Cluster]), true, None);
+        self.add_refusals(
+            case.refusals_for(server, &[Concern::Access]),
+            is_candidate,
+            to,
+        );
+        if is_candidate {
+            self.add_verdict_of_move(case, id);
         }
 
-        if !stops {
+        // A Patroni cluster over all regions performs its failovers itself.
+        if case.op().spanning_patroni().is_some() {
             return;
         }
 
-        for defect in writer
-            .into_iter()
-            .flat_map(|writer| case.lost_with_role(writer, own))
-        {
-            self.refusals(
-                vec![case.refusal(id, &defect)],
-                defect.concern != Concern::Note,
-                to.clone(),
-            );
+        // 2. Would it work as the writer after a failover?
+        let mut concerns = vec![Concern::Readiness];
+        if !state.is_primary() {
+            concerns.extend([Concern::Promotion, Concern::Handover]);
+            self.add_unfitness(case, server, is_candidate);
+            if is_candidate {
+                self.compare_with_other_servers(case, server, writer);
+            }
         }
+        self.add_refusals(case.refusals_for(server, &concerns), is_candidate, to);
 
-        let unable = case
-            .others(id)
-            .filter_map(|other| Some(case.refusal(other.0, &case.cannot_follow(other, own)?)));
-        self.refusals(unable.collect(), true, to.clone());
-        if let Some(finding) =
-            writer.and_then(|(writer, _)| without_region(case, own, case.region(writer)))
+        // 3. Does it keep up? The verdict above already says if a candidate does not replicate.
+        let mut problems = Vec::new();
+        if let Some((writer, _)) = writer
+            && let Some(earlier_writer) = earlier.state(writer)
         {
-            self.add(ReadinessFinding { to, ..finding });
+            problems.extend(describe_lag(case, server, &earlier_writer.log));
+        }
+        if !is_candidate && let Some(why) = &state.stalled {
+            problems.push(format!("{} does not replicate: {why}", case.name(id)));
+        }
+        for what in problems {
+            self.add(ReadinessFinding {
+                stops: is_candidate,
+                to: Some(region.to_owned()),
+                ..ReadinessFinding::advice(what)
+            });
         }
     }
 
-    fn verdict(&mut self, verdict: AttemptVerdict, name: &str, to: Option<String>) {
-        let what = match verdict {
+    /// Adds the settings that make a standby unfit to be the writer, and the notes about it.
+    /// `is_candidate`: a move to its region would choose it.
+    fn add_unfitness(
+        &mut self,
+        case: Case<'_>,
+        standby @ (id, _): Reachable<'_>,
+        is_candidate: bool,
+    ) {
+        for defect in case.defects_as_writer(standby) {
+            let refusals = vec![case.refusal(id, &defect)];
+            match defect.concern {
+                Concern::Unfit => self.add_refusals(refusals, is_candidate, Some(case.region(id))),
+                Concern::Note => self.add_refusals(refusals, false, None),
+                _ => {}
+            }
+        }
+    }
+
+    /// Adds what would stop working if `candidate` replaced the writer: parts of the writer's role,
+    /// standbys that cannot follow, and synchronous commits.
+    fn compare_with_other_servers(
+        &mut self,
+        case: Case<'_>,
+        candidate @ (id, _): Reachable<'_>,
+        writer: Option<Reachable<'_>>,
+    ) {
+        let region = case.region(id);
+
+        if let Some(writer) = writer {
+            for defect in case.lost_with_role(writer, candidate) {
+                let stops = defect.concern != Concern::Note;
+                self.add_refusals(vec![case.refusal(id, &defect)], stops, Some(region));
+            }
+        }
+
+        for other @ (other_id, _) in case.others(id) {
+            if let Some(defect) = case.cannot_follow(other, candidate) {
+                self.add_refusals(vec![case.refusal(other_id, &defect)], true, Some(region));
+            }
+        }
+
+        if let Some((writer, _)) = writer
+            && let Some(finding) =
+                find_missing_synchronous_standby(case, candidate, case.region(writer))
+        {
+            self.add(ReadinessFinding {
+                to: Some(region.to_owned()),
+                ..finding
+            });
+        }
+    }
+
+    /// Applies the rules to a move to this server, and adds whatever would stop or delay it.
+    fn add_verdict_of_move(&mut self, case: Case<'_>, id: ServerId) {
+        let region = case.region(id);
+        let what = match assess_move_to(case.snapshot, case.op(), id) {
             AttemptVerdict::Go(_) | AttemptVerdict::Already(_) => return,
-            AttemptVerdict::Refuse(refusals) => return self.refusals(refusals, true, to),
+            AttemptVerdict::Refuse(refusals) => {
+                self.add_refusals(refusals, true, Some(region));
+                return;
+            }
             AttemptVerdict::Ask { question, .. } => {
+                let name = case.name(id);
                 format!("a move to {name} would wait for an approval: {question}")
             }
             AttemptVerdict::Wait { why, .. }
             | AttemptVerdict::Unreachable(why)
             | AttemptVerdict::Stale(why) => why,
         };
+
         self.add(ReadinessFinding {
-            to,
+            to: Some(region.to_owned()),
             ..ReadinessFinding::stops(what)
         });
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use pointsman_workflow::{AssumedLoss, DatabaseOp, Hazard, Survival, Takeover, Takeovers};
 
-use super::ready::{candidate, move_to, trial};
+use super::ready::{assess_move_to, preferred_server, trial_request};
 use super::request::Case;
-use super::snapshot::{Absence, Concern, Server, ServerId, Snapshot, WriteRole};
+use super::snapshot::{Absence, Concern, ReportedState, Server, ServerId, Snapshot};
 use super::verdict::AttemptVerdict;
 use crate::compare_histories::{Surplus, newest_primary, surplus};
 
@@ -30,213 +30,243 @@ pub fn takeovers(
     guards: &BTreeMap<String, RegionGuards>,
 ) -> Takeovers {
     let guards_in = |region: &str| guards.get(region).copied().unwrap_or_default();
-    let regions: BTreeSet<&String> = op.nodes.iter().map(|node| &node.region).collect();
+    let regions: BTreeSet<&str> = op.nodes.iter().map(|node| node.region.as_str()).collect();
     let writer = newest_primary(snapshot)
-        .filter(|(_, state)| state.role == WriteRole::Writer)
+        .filter(|(_, state)| state.is_writer())
         .map(|(id, _)| id);
 
-    let of_regions = regions.iter().map(|region| {
-        let servers = (0..op.nodes.len()).filter(|id| op.nodes[*id].region == **region);
-        (
-            AssumedLoss {
-                region: (*region).clone(),
-                writer_of: None,
-            },
-            servers.collect(),
-        )
-    });
-    let of_host = writer.map(|id| {
-        (
-            AssumedLoss {
-                region: op.nodes[id].region.clone(),
-                writer_of: Some(op.cluster.clone()),
-            },
-            vec![id],
-        )
-    });
-
-    // A Patroni cluster over all regions replaces its leader itself, and the stage then only makes
-    // a switchover.
-    let losses = if op.spanning_patroni().is_none() {
-        of_regions.chain(of_host).collect()
-    } else {
-        Vec::new()
-    };
     let mut each = Vec::new();
-    for (lost, servers) in losses
-        .into_iter()
-        .map(|(lost, servers)| (Some(lost), servers))
-        .chain([(None, Vec::new())])
-    {
-        let mut after = without(
-            snapshot,
-            op,
-            &servers,
-            lost.as_ref().is_some_and(|it| it.writer_of.is_none()),
-        );
+    for scenario in scenarios(op, &regions, writer) {
+        let mut after = snapshot_after_loss(snapshot, op, &scenario);
         for (server, node) in after.servers.iter_mut().zip(&op.nodes) {
             if let Server::Absent(absence) = server {
                 absence.guarded = guards_in(&node.region).lease.is_some();
             }
         }
 
-        for to in regions
-            .iter()
-            .filter(|to| lost.as_ref().is_none_or(|lost| lost.region != ***to))
-        {
+        for &to in &regions {
+            if scenario.loss.as_ref().is_some_and(|loss| loss.region == to) {
+                continue;
+            }
+
             let (result, why) = if guards_in(to).would_stop_writer {
-                (
-                    Survival::Fails,
-                    format!("the guard in {to} has no lease, and would stop the new writer"),
-                )
+                let why = format!("the guard in {to} has no lease, and would stop the new writer");
+                (Survival::Fails, why)
             } else {
-                judge(snapshot, &after, op, to)
+                judge_promotion(snapshot, &after, op, to)
             };
             each.push(Takeover {
-                lost: lost.clone(),
-                to: (*to).clone(),
+                lost: scenario.loss.clone(),
+                to: to.to_owned(),
                 result,
                 why,
             });
         }
     }
 
-    let timeouts = snapshot
+    let streams = snapshot
         .reachable()
-        .filter_map(|(_, state)| Some(state.stream.as_ref()?.timeout));
+        .filter_map(|(_, state)| state.stream.as_ref());
+    let longest_timeout = streams.map(|stream| stream.timeout).max();
     Takeovers {
         guard_lease: writer.and_then(|id| guards_in(&op.nodes[id].region).lease),
-        standby_timeout: timeouts.max().unwrap_or_default(),
+        standby_timeout: longest_timeout.unwrap_or_default(),
         is_managed: op.elects_locally(),
         each,
     }
 }
 
+/// One failure to rehearse.
+#[derive(Default)]
+struct Scenario {
+    /// `None` for a planned move, in which nothing is lost.
+    loss: Option<AssumedLoss>,
+    lost_servers: Vec<ServerId>,
+    /// The provider's API of those servers is lost too.
+    loses_provider: bool,
+}
+
+/// The loss of each region, the loss of the writer's host, and a planned move.
+fn scenarios(op: &DatabaseOp, regions: &BTreeSet<&str>, writer: Option<ServerId>) -> Vec<Scenario> {
+    let planned_move = Scenario::default();
+
+    // A Patroni cluster over all regions replaces its leader itself, and the stage then only makes
+    // a switchover.
+    if op.spanning_patroni().is_some() {
+        return vec![planned_move];
+    }
+
+    let mut scenarios = Vec::new();
+    for &region in regions {
+        let servers = (0..op.nodes.len()).filter(|id| op.nodes[*id].region == region);
+        scenarios.push(Scenario {
+            loss: Some(AssumedLoss {
+                region: region.to_owned(),
+                writer_of: None,
+            }),
+            lost_servers: servers.collect(),
+            loses_provider: true,
+        });
+    }
+
+    if let Some(writer) = writer {
+        scenarios.push(Scenario {
+            loss: Some(AssumedLoss {
+                region: op.nodes[writer].region.clone(),
+                writer_of: Some(op.cluster.clone()),
+            }),
+            lost_servers: vec![writer],
+            loses_provider: false,
+        });
+    }
+
+    scenarios.push(planned_move);
+    scenarios
+}
+
 /// What an attempt would observe once the standbys have given up on the lost servers.
-fn without(before: &Snapshot, op: &DatabaseOp, lost: &[ServerId], with_provider: bool) -> Snapshot {
+fn snapshot_after_loss(before: &Snapshot, op: &DatabaseOp, scenario: &Scenario) -> Snapshot {
     const LOST: &str = "it is assumed to be lost";
+    let lost = &scenario.lost_servers;
     let mut after = before.clone();
 
     // The checks would continue, so the age of this test is no gap in the observation of the
     // writer.
-    after.at = match &op.writer_log {
-        Some(log) if !lost.is_empty() => log.last().at,
-        _ => before.at,
-    };
+    if !lost.is_empty()
+        && let Some(log) = &op.writer_log
+    {
+        after.at = log.last().at;
+    }
+
     let primary = newest_primary(before).map(|(id, _)| id);
     for (id, server) in after.servers.iter_mut().enumerate() {
-        match server {
-            Server::Passive => {}
-            _ if lost.contains(&id) => {
-                *server = Server::Absent(Absence {
-                    why: LOST.to_owned(),
-                    down: true,
-                    denied: false,
-                    garbled: false,
-                    guarded: false,
-                    serves_clients: false,
-                    stuck: None,
-                });
+        if lost.contains(&id) && !matches!(server, Server::Passive) {
+            *server = Server::Absent(Absence {
+                why: LOST.to_owned(),
+                down: true,
+                denied: false,
+                garbled: false,
+                guarded: false,
+                serves_clients: false,
+                stuck: None,
+            });
+        } else if let Server::Answers(state) = server {
+            // A standby whose source is unknown counts as one of the primary.
+            let source = before.upstream_id(state).or(primary);
+            if source.is_some_and(|source| lost.contains(&source)) {
+                let_stream_time_out(state);
             }
-            Server::Answers(state) => {
-                if before
-                    .upstream(state)
-                    .map(|(id, _)| id)
-                    .or(primary)
-                    .is_some_and(|sender| lost.contains(&sender))
-                {
-                    state.stream.take_if(|stream| !stream.timeout.is_zero());
-                    state
-                        .stream
-                        .iter_mut()
-                        .for_each(|stream| stream.active = false);
-                }
-            }
-            Server::Absent(_) => {}
         }
     }
 
-    for (_, declaration) in after
-        .declarations
-        .iter_mut()
-        .enumerate()
-        .filter(|(id, _)| with_provider && lost.contains(id))
-    {
-        *declaration = Err(LOST.to_owned());
+    if scenario.loses_provider {
+        for (id, declaration) in after.declarations.iter_mut().enumerate() {
+            if lost.contains(&id) {
+                *declaration = Err(LOST.to_owned());
+            }
+        }
     }
 
     after
 }
 
-/// Standbys are read one after the other, so a busy writer makes them differ. After a real loss the
-/// failover chooses the one that has most.
-fn level(snapshot: &mut Snapshot, before: &Snapshot, candidate: ServerId) {
-    let Some(own) = before
-        .state(candidate)
-        .filter(|it| it.role == WriteRole::Standby && it.stalled.is_none())
-    else {
+/// Closes a standby's connection to a lost source. A connection without a timeout only falls
+/// silent.
+fn let_stream_time_out(standby: &mut ReportedState) {
+    match &mut standby.stream {
+        Some(stream) if stream.timeout.is_zero() => stream.active = false,
+        _ => standby.stream = None,
+    }
+}
+
+/// Gives the candidate's log to every other standby that merely replicates the writer.
+///
+/// Standbys are read one after the other, so a busy writer makes them differ, and the rehearsal
+/// would report a loss. After a real loss the failover chooses the standby that has most.
+fn equalize_standbys(after: &mut Snapshot, before: &Snapshot, candidate: ServerId) {
+    let replicates = |state: &ReportedState| !state.is_primary() && state.stalled.is_none();
+    let Some(candidate) = before.state(candidate).filter(|state| replicates(state)) else {
         return;
     };
-    for server in &mut snapshot.servers {
+    let Some((_, writer)) = newest_primary(before) else {
+        return;
+    };
+
+    for server in &mut after.servers {
         if let Server::Answers(other) = server
-            && other.role == WriteRole::Standby
-            && other.stalled.is_none()
-            && other.timeline() == own.timeline()
-            && newest_primary(before)
-                .is_some_and(|(_, writer)| surplus(other, writer) == Surplus::None)
+            && replicates(other)
+            && other.timeline() == candidate.timeline()
+            && surplus(other, writer) == Surplus::None
         {
-            other.log = own.log.clone();
+            other.log = candidate.log.clone();
         }
     }
 }
 
-fn judge(before: &Snapshot, after: &Snapshot, op: &DatabaseOp, to: &str) -> (Survival, String) {
-    let request = trial(op, before);
+/// Whether a promotion in region `to` would succeed after a loss, and the reason if it would not.
+/// The candidate is chosen from the snapshot `before` the loss.
+fn judge_promotion(
+    before: &Snapshot,
+    after: &Snapshot,
+    op: &DatabaseOp,
+    to: &str,
+) -> (Survival, String) {
+    let request = trial_request(op, before);
     let case = Case {
         snapshot: before,
         request: &request,
     };
-    let first = || op.nodes.iter().position(|node| node.region == to);
-    let id = candidate(case, to)
-        .or_else(first)
+
+    let first_of_region = op.nodes.iter().position(|node| node.region == to);
+    let id = preferred_server(case, to)
+        .or(first_of_region)
         .expect("the region is that of a server");
     let name = case.name(id);
-    let mut after = after.clone();
-    level(&mut after, before, id);
-    match move_to(&after, op, id) {
-        AttemptVerdict::Go(_) | AttemptVerdict::Already(_) => {
-            let standby = before.state(id).filter(|state| !state.is_primary());
 
-            // The rules accept these now, but would not after the next commits, or would wait for
-            // an unknown time.
-            let stalled = standby.and_then(|state| state.stalled.as_ref());
-            let defect = standby.and_then(|state| {
-                state
-                    .defects
-                    .iter()
-                    .find(|it| it.concern == Concern::Readiness)
-            });
-            match (stalled, defect) {
-                (Some(why), _) => (Survival::Asks, format!("{name} does not replicate: {why}")),
-                (None, Some(defect)) => (Survival::Unknown, defect.what.clone()),
-                (None, None) => (Survival::Recovers, String::new()),
-            }
+    let mut after = after.clone();
+    equalize_standbys(&mut after, before, id);
+
+    match assess_move_to(&after, op, id) {
+        AttemptVerdict::Go(_) | AttemptVerdict::Already(_) => judge_accepted_candidate(case, id),
+        AttemptVerdict::Ask { hazards, .. } => {
+            let reasons: Vec<String> = hazards
+                .iter()
+                .map(|hazard| describe_hazard(hazard, &name))
+                .collect();
+            (Survival::Asks, reasons.join(", and "))
         }
-        AttemptVerdict::Ask { hazards, .. } => (
-            Survival::Asks,
-            Vec::from_iter(hazards.iter().map(|hazard| describe(hazard, &name))).join(", and "),
-        ),
-        AttemptVerdict::Refuse(refusals) => (
-            Survival::Fails,
-            Vec::from_iter(refusals.into_iter().map(|it| it.what)).join("; "),
-        ),
+        AttemptVerdict::Refuse(refusals) => {
+            let reasons: Vec<String> = refusals.into_iter().map(|refusal| refusal.what).collect();
+            (Survival::Fails, reasons.join("; "))
+        }
         AttemptVerdict::Unreachable(why) | AttemptVerdict::Stale(why) => (Survival::Fails, why),
         AttemptVerdict::Wait { why, .. } => (Survival::Unknown, why),
     }
 }
 
-/// Unlike a question, this has no figures, so that it stays the same from test to test.
-fn describe(hazard: &Hazard, candidate: &str) -> String {
+/// The result for a candidate that the rules would promote now. It still does not count as a
+/// recovery if the rules would ask after the next commits, or would wait for an unknown time.
+fn judge_accepted_candidate(case: Case<'_>, id: ServerId) -> (Survival, String) {
+    if let Some(standby) = case.snapshot.state(id)
+        && !standby.is_primary()
+    {
+        if let Some(why) = &standby.stalled {
+            let name = case.name(id);
+            return (Survival::Asks, format!("{name} does not replicate: {why}"));
+        }
+
+        let mut defects = standby.defects.iter();
+        if let Some(defect) = defects.find(|defect| defect.concern == Concern::Readiness) {
+            return (Survival::Unknown, defect.what.clone());
+        }
+    }
+
+    (Survival::Recovers, String::new())
+}
+
+/// Describes a hazard. Unlike a question, the text has no figures, so that it stays the same from
+/// test to test.
+fn describe_hazard(hazard: &Hazard, candidate: &str) -> String {
     match hazard {
         Hazard::Unfenced { server } => format!("no guard proves that {server} has stopped"),
         Hazard::WriterAlive | Hazard::StillConnected => {

@@ -16,7 +16,7 @@ use pointsman_workflow::{Hazard, LostCommits, RetryAdvice, TookOver};
 
 use super::loss::Counted;
 use super::request::{Case, Request};
-use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
+use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot};
 use super::timelines::Kinship;
 use super::verdict::{AttemptVerdict, Obstacle};
 use crate::compare_histories::{Surplus, compare_by_promotion, surplus};
@@ -109,86 +109,127 @@ pub fn source(
     request: &Request<'_>,
     id: ServerId,
 ) -> Result<ServerId, AttemptVerdict> {
-    let case = Case { snapshot, request };
-    let name = case.name(id);
-    let own = snapshot.state(id);
-    let refuse = |why: String| Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
-    let writers: Vec<Reachable<'_>> = case
-        .others(id)
-        .filter(|(_, state)| state.role == WriteRole::Writer)
-        .collect();
-    if own.is_some_and(|own| own.role == WriteRole::Writer) {
-        return if writers.is_empty() {
-            Err(AttemptVerdict::refuse(
-                format!("{name} is the writer: move the writer first"),
-                RetryAdvice::Never,
-            ))
-        } else {
-            refuse(format!(
-                "{name} accepts writes: fence it first, with a `role: reader` stage"
-            ))
-        };
-    }
+    let (writer, _) = undisputed_writer(Case { snapshot, request }, id)?;
+    Ok(writer)
+}
 
-    let [(writer, state)] = writers[..] else {
-        return refuse(match writers.len() {
-            0 => {
-                format!("no server that answers accepts writes, so {name} has no writer to follow")
-            }
-            _ => {
-                format!("several servers accept writes: fence all but one before {name} follows it")
-            }
-        });
-    };
+/// Applies the rules of [`source`] to the rejoin of server `id`, and returns the writer.
+pub(crate) fn undisputed_writer(case: Case<'_>, id: ServerId) -> Result<Reachable<'_>, Obstacle> {
+    refuse_rejoin_of_writer(case, id)?;
 
-    let writer_name = case.name(writer);
-    let is_replaced = case
-        .op()
-        .promoted
-        .is_some_and(|promotion| state.predates(promotion))
-        || snapshot
-            .reachable()
-            .any(|(_, other)| compare_by_promotion(other, state).is_gt());
-    if is_replaced {
-        return refuse(format!(
-            "{writer_name} accepts writes, but a later promotion has replaced it"
-        ));
-    }
-
-    // The attempt that has waited for a synchronous standby locks the writer as soon as that
-    // standby streams.
-    let is_verifying = state
-        .record
-        .as_ref()
-        .is_some_and(|record| !record.is_fence() && record.notes.awaits_standby)
-        && own
-            .and_then(|own| snapshot.upstream(own))
-            .is_some_and(|(upstream, _)| upstream == writer);
-    if (state.busy && !is_verifying) || state.has_unfinished_fence() {
-        return refuse(format!("the writer is being moved away from {writer_name}"));
-    }
-
-    if own.is_some_and(|own| system(own) != system(state)) {
-        let why = format!(
-            "{name} holds another database than {writer_name}: their system identifiers differ"
-        );
-        return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
-    }
+    let writer = only_writer(case, id)?;
+    refuse_replaced_writer(case, writer)?;
+    refuse_writer_being_moved(case, id, writer)?;
+    refuse_other_database(case, id, writer)?;
 
     Ok(writer)
 }
 
-/// The reason for waiting for a server that runs.
-fn await_answer(case: Case<'_>, id: ServerId) -> String {
-    let absence = case.snapshot.absent().find(|(absent, _)| *absent == id);
-    format!(
-        "{} runs, but does not answer: {}",
-        case.name(id),
-        absence.map_or("", |(_, it)| &it.why)
-    )
+/// Refuses if the server that is to rejoin accepts writes.
+fn refuse_rejoin_of_writer(case: Case<'_>, id: ServerId) -> Result<(), Obstacle> {
+    if !case
+        .snapshot
+        .state(id)
+        .is_some_and(ReportedState::is_writer)
+    {
+        return Ok(());
+    }
+
+    let name = case.name(id);
+    let is_only_writer = case.snapshot.writers().count() == 1;
+    if is_only_writer {
+        let why = format!("{name} is the writer: move the writer first");
+        Err(Obstacle::refuse(why, RetryAdvice::Never))
+    } else {
+        let why = format!("{name} accepts writes: fence it first, with a `role: reader` stage");
+        Err(Obstacle::refuse(why, RetryAdvice::Backoff))
+    }
 }
 
-fn system(state: &ReportedState) -> Option<u64> {
+/// The one server that accepts writes. Refuses the rejoin of server `id` if there are none or
+/// several.
+fn only_writer(case: Case<'_>, id: ServerId) -> Result<Reachable<'_>, Obstacle> {
+    let name = case.name(id);
+    let writers: Vec<Reachable<'_>> = case.snapshot.writers().collect();
+
+    let why = match writers[..] {
+        [writer] => return Ok(writer),
+        [] => format!("no server that answers accepts writes, so {name} has no writer to follow"),
+        _ => format!("several servers accept writes: fence all but one before {name} follows it"),
+    };
+    Err(Obstacle::refuse(why, RetryAdvice::Backoff))
+}
+
+/// Refuses a writer that a promotion has replaced. Following it would discard its successor's
+/// commits.
+fn refuse_replaced_writer(case: Case<'_>, (id, writer): Reachable<'_>) -> Result<(), Obstacle> {
+    if !case.is_replaced(writer) {
+        return Ok(());
+    }
+
+    let why = format!(
+        "{} accepts writes, but a later promotion has replaced it",
+        case.name(id)
+    );
+    Err(Obstacle::refuse(why, RetryAdvice::Backoff))
+}
+
+/// Refuses the rejoin of server `id` while another attempt is taking the role from the writer.
+fn refuse_writer_being_moved(
+    case: Case<'_>,
+    id: ServerId,
+    (writer_id, writer): Reachable<'_>,
+) -> Result<(), Obstacle> {
+    // A lock on the writer usually means a move. But a promotion that has waited for this server as
+    // its synchronous standby locks the writer too, as soon as this server streams.
+    let awaits_standby = writer
+        .recorded_promotion()
+        .is_some_and(|record| record.notes.awaits_standby);
+    let upstream = case
+        .snapshot
+        .state(id)
+        .and_then(|own| case.snapshot.upstream_id(own));
+    let is_verifying_promotion = awaits_standby && upstream == Some(writer_id);
+
+    if (writer.busy && !is_verifying_promotion) || writer.has_unfinished_fence() {
+        let why = format!(
+            "the writer is being moved away from {}",
+            case.name(writer_id)
+        );
+        return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
+    }
+
+    Ok(())
+}
+
+/// Refuses if server `id` belongs to another PostgreSQL database system than the writer.
+fn refuse_other_database(
+    case: Case<'_>,
+    id: ServerId,
+    (writer_id, writer): Reachable<'_>,
+) -> Result<(), Obstacle> {
+    let Some(own) = case.snapshot.state(id) else {
+        return Ok(());
+    };
+    if system_identifier(own) == system_identifier(writer) {
+        return Ok(());
+    }
+
+    let why = format!(
+        "{} holds another database than {}: their system identifiers differ",
+        case.name(id),
+        case.name(writer_id)
+    );
+    Err(Obstacle::refuse(why, RetryAdvice::Never))
+}
+
+/// The reason for waiting for a server that runs.
+fn describe_silent_server(case: Case<'_>, id: ServerId) -> String {
+    let why = case.snapshot.absence(id).map_or("", |absence| &absence.why);
+    format!("{} runs, but does not answer: {why}", case.name(id))
+}
+
+fn system_identifier(state: &ReportedState) -> Option<u64> {
     match state.log {
         Log::Wal { system, .. } => Some(system),
         _ => None,
@@ -202,26 +243,29 @@ pub fn next(
     writer: ServerId,
     installation: Installation,
 ) -> Next {
-    match (installation, snapshot.state(id), snapshot.state(writer)) {
-        (Installation::StoppedStandby, ..) => Next::Start,
-        (Installation::StoppedPrimary, ..) => Next::StartDetached,
-        (Installation::Running, Some(own), Some(state)) => {
-            // A standby that has diverged connects too, briefly and again and again, but never
-            // replays the promotion. One that is ahead of a restored writer has that promotion, and
-            // would seem to have caught up.
-            let follows = snapshot
-                .chain((id, own))
-                .any(|(upstream, _)| upstream == writer)
-                && own.timeline() == state.timeline()
-                && own.promotion() == state.promotion()
-                && own.log.position() <= state.log.position();
-            if follows {
-                Next::CatchUp
-            } else {
-                Next::Compare
-            }
-        }
-        (Installation::Running, ..) => Next::AwaitAnswer,
+    match installation {
+        Installation::StoppedStandby => return Next::Start,
+        Installation::StoppedPrimary => return Next::StartDetached,
+        Installation::Running => {}
+    }
+    let (Some(own), Some(writer_state)) = (snapshot.state(id), snapshot.state(writer)) else {
+        return Next::AwaitAnswer;
+    };
+
+    // A standby that has diverged connects too, briefly and again and again, but never replays the
+    // promotion.
+    let is_connected = snapshot.is_downstream_of((id, own), writer);
+    let has_same_history =
+        own.timeline() == writer_state.timeline() && own.promotion() == writer_state.promotion();
+
+    // A standby that is ahead of a restored writer has that promotion, and would seem to have
+    // caught up.
+    let is_ahead = own.log.position() > writer_state.log.position();
+
+    if is_connected && has_same_history && !is_ahead {
+        Next::CatchUp
+    } else {
+        Next::Compare
     }
 }
 
@@ -233,12 +277,10 @@ pub fn cut(
     id: ServerId,
     writer: ServerId,
 ) -> Option<TookOver> {
-    let writer = (writer, snapshot.state(writer)?);
-    fencing::cut_to_count_against(
-        Case { snapshot, request },
-        snapshot.state(id)?,
-        Some(writer),
-    )
+    let case = Case { snapshot, request };
+    let own = snapshot.state(id)?;
+    let writer_state = snapshot.state(writer)?;
+    fencing::cut_to_count_against(case, own, Some((writer, writer_state)))
 }
 
 /// The next step for a server that runs and does not follow the writer.
@@ -253,52 +295,71 @@ pub fn method(
     policy: LostCommits,
 ) -> Result<Next, AttemptVerdict> {
     let case = Case { snapshot, request };
-    let (Some(own), Some(state)) = (snapshot.state(id), snapshot.state(writer)) else {
+    let (Some(own), Some(writer_state)) = (snapshot.state(id), snapshot.state(writer)) else {
         return Ok(Next::AwaitAnswer);
     };
     if case.op().have_diverged(id, writer) {
         return Ok(after_rewind(case, (id, own), writer, comparison, policy)?);
     }
 
+    // 1. A standby whose log is a part of the writer's history only needs a new source.
     let end = own.log.position();
+    let is_within_history = match comparison.lineage {
+        Lineage::Shared(Kinship::Same) => true,
+        Lineage::Shared(Kinship::ForkedAt(fork)) => end <= fork,
+        Lineage::Differs | Lineage::Unknown => false,
+    };
+    if is_within_history && !own.is_primary() {
+        return Ok(Next::Repoint);
+    }
+
+    // 2. Any other server gets new data. A primary that ends before the fork writes other log there
+    // when it stops, which a rewind would not notice.
     let method = match comparison.lineage {
-        Lineage::Shared(Kinship::Same) if !own.is_primary() => return Ok(Next::Repoint),
-        Lineage::Shared(Kinship::ForkedAt(fork)) if !own.is_primary() && end <= fork => {
-            return Ok(Next::Repoint);
-        }
-        // A primary that ends before the fork writes other log there when it stops, which a rewind
-        // would not notice.
         Lineage::Shared(Kinship::ForkedAt(fork)) if end >= fork && comparison.can_rewind => {
             Method::Rewind
         }
-        Lineage::Shared(_) | Lineage::Differs | Lineage::Unknown => Method::Copy,
+        _ => Method::Copy,
     };
 
+    // 3. May it give up the commits that only it has?
+    let lost = lost_by_replacement(own, writer_state, comparison);
+    ask_before_discarding(case, (id, writer), lost, policy)?;
+
+    // 4. Replace the data only once the server is detached, because the count is final then.
+    let replacement = Replacement {
+        method,
+        is_compared: comparison.lineage != Lineage::Unknown,
+        lost,
+    };
+    if comparison.is_detached {
+        Ok(Next::Replace(replacement))
+    } else {
+        Ok(Next::Detach(replacement))
+    }
+}
+
+/// The commits that a server gives up when its data is replaced by the writer's.
+fn lost_by_replacement(
+    own: &ReportedState,
+    writer: &ReportedState,
+    comparison: Comparison,
+) -> Counted {
+    // Without a count, only a standby that has merely fallen behind is known to lose nothing.
     let has_only_fallen_behind = !own.is_primary()
-        && compare_by_promotion(own, state).is_eq()
-        && surplus(own, state) == Surplus::None;
-    let lost = comparison.counted.unwrap_or(Counted {
+        && compare_by_promotion(own, writer).is_eq()
+        && surplus(own, writer) == Surplus::None;
+    let mut lost = comparison.counted.unwrap_or(Counted {
         transactions: 0,
         bytes: None,
         exact: has_only_fallen_behind,
     });
 
     // Transaction ids mean nothing across different histories.
-    let lost = Counted {
-        exact: lost.exact && comparison.lineage != Lineage::Differs,
-        ..lost
-    };
-    approved(case, (id, writer), lost, policy)?;
-    let replacement = Replacement {
-        method,
-        is_compared: comparison.lineage != Lineage::Unknown,
-        lost,
-    };
-    Ok(if comparison.is_detached {
-        Next::Replace(replacement)
-    } else {
-        Next::Detach(replacement)
-    })
+    if comparison.lineage == Lineage::Differs {
+        lost.exact = false;
+    }
+    lost
 }
 
 /// The next step for a server that a rewind separates from the writer. A standby fetches its last
@@ -316,6 +377,9 @@ fn after_rewind(
         bytes: None,
         exact: false,
     };
+
+    // The saved data of a standby that still has a source may not show its commits. So ask even if
+    // the policy says that saving is enough.
     let hazards = vec![Hazard::Discards {
         server: case.address(id),
         commits: None,
@@ -331,7 +395,9 @@ fn after_rewind(
         return Err(Obstacle::Ask { question, hazards });
     }
 
-    approved(case, (id, writer), lost, policy)?;
+    ask_before_discarding(case, (id, writer), lost, policy)?;
+
+    // A standby is not detached first, because that restart could destroy its commits.
     let replacement = Replacement {
         method: Method::Copy,
         is_compared: false,
@@ -345,7 +411,7 @@ fn after_rewind(
 }
 
 /// Asks an operator before a server gives up commits, unless that is approved or waived.
-fn approved(
+fn ask_before_discarding(
     case: Case<'_>,
     (id, writer): (ServerId, ServerId),
     lost: Counted,

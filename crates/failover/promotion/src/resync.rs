@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pointsman_workflow::{Hazard, LostCommits, RetryAdvice};
 
-use super::rejoin::{STALLED_AFTER, Turn, source};
+use super::rejoin::{STALLED_AFTER, Turn, undisputed_writer};
 use super::request::{Case, Request};
 use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
 use super::verdict::{AttemptVerdict, Obstacle};
@@ -78,7 +78,7 @@ pub fn assess(
 ) -> Result<(ServerId, Turn<Step>), AttemptVerdict> {
     let case = Case { snapshot, request };
     let (writer, next) = next(snapshot, request, known, policy)?;
-    let offset = |id| snapshot.state(id).map_or(0, |state| state.log.position());
+
     let turn = match next {
         Next::Change(id, change) if known.locked.contains(&id) => {
             Turn::step(Step::Change(id, change))
@@ -88,35 +88,51 @@ pub fn assess(
             let is_changed = done
                 .iter()
                 .any(|step| matches!(step, Step::Change(changed, _) if *changed == id));
-            awaited(case, (id, writer), is_changed, known.copying.contains(&id))
+            wait_for_server(case, (id, writer), is_changed, known.copying.contains(&id))
         }
         Next::CatchUp => {
-            let goal = *goal.get_or_insert(offset(writer));
-            match targets(snapshot, request)
-                .into_iter()
-                .map(|id| (offset(id), id))
-                .min()
-            {
-                Some((progress, id)) if progress < goal => {
-                    let why = format!(
-                        "{} follows the writer, but has only {progress} of {goal} bytes",
-                        case.name(id)
-                    );
-                    Turn::Wait {
-                        why,
-                        progress,
-                        limit: STALLED_AFTER,
-                    }
-                }
-                _ => Turn::Done,
-            }
+            let goal = *goal.get_or_insert(offset(snapshot, writer));
+            wait_for_offset(case, goal)
         }
     };
 
     Ok((writer, turn))
 }
 
-fn awaited(
+/// A server's replication offset; 0 if it does not answer.
+fn offset(snapshot: &Snapshot, id: ServerId) -> u64 {
+    snapshot.state(id).map_or(0, |state| state.log.position())
+}
+
+/// Waits until the slowest server of the region has reached the offset `goal`.
+fn wait_for_offset(case: Case<'_>, goal: u64) -> Turn<Step> {
+    let targets = targets(case.snapshot, case.request);
+    let Some(slowest) = targets
+        .into_iter()
+        .min_by_key(|id| offset(case.snapshot, *id))
+    else {
+        return Turn::Done;
+    };
+
+    let progress = offset(case.snapshot, slowest);
+    if progress >= goal {
+        return Turn::Done;
+    }
+
+    let why = format!(
+        "{} follows the writer, but has only {progress} of {goal} bytes",
+        case.name(slowest)
+    );
+    Turn::Wait {
+        why,
+        progress,
+        limit: STALLED_AFTER,
+    }
+}
+
+/// Waits for a server that does not answer or does not follow yet, for as long as the cause
+/// justifies. `is_changed`: this attempt has changed the server.
+fn wait_for_server(
     case: Case<'_>,
     (id, writer): (ServerId, ServerId),
     is_changed: bool,
@@ -124,31 +140,32 @@ fn awaited(
 ) -> Turn<Step> {
     let name = case.name(id);
     let writer = case.name(writer);
-    let (why, limit) = match case.snapshot.absent().find(|(absent, _)| *absent == id) {
-        // A server refuses commands while it loads a copy, and may not answer while it discards its
-        // data.
-        Some((_, absence)) => {
-            let limit = match (is_changed, absence.down) {
-                (true, false) => COPIED_WITHIN,
-                (false, true) => Duration::ZERO,
-                _ => STALLED_AFTER,
-            };
-            (format!("{name} does not answer: {}", absence.why), limit)
-        }
-        None if is_copying => (
-            format!("{name} is still receiving a copy from {writer}"),
-            COPIED_WITHIN,
-        ),
-        None => (
-            format!("{name} cannot connect to {writer}: check its log, masteruser and masterauth"),
-            STALLED_AFTER,
-        ),
-    };
 
-    Turn::Wait {
+    // The id serves as the progress, so that the wait begins again for each server.
+    let wait = |why: String, limit: Duration| Turn::Wait {
         why,
         progress: id as u64,
         limit,
+    };
+
+    if let Some(absence) = case.snapshot.absence(id) {
+        // A server refuses commands while it loads a copy, and may not answer while it discards its
+        // data. One that was down before any change is not worth a wait.
+        let limit = if is_changed && !absence.down {
+            COPIED_WITHIN
+        } else if !is_changed && absence.down {
+            Duration::ZERO
+        } else {
+            STALLED_AFTER
+        };
+        wait(format!("{name} does not answer: {}", absence.why), limit)
+    } else if is_copying {
+        let why = format!("{name} is still receiving a copy from {writer}");
+        wait(why, COPIED_WITHIN)
+    } else {
+        let why =
+            format!("{name} cannot connect to {writer}: check its log, masteruser and masterauth");
+        wait(why, STALLED_AFTER)
     }
 }
 
@@ -183,82 +200,115 @@ pub fn next(
 ) -> Result<(ServerId, Next), AttemptVerdict> {
     let case = Case { snapshot, request };
     let targets = targets(snapshot, request);
+    let writer @ (writer_id, _) = writer_to_follow(case, &targets)?;
+
+    // 1. Change the servers that neither follow the writer nor are set to.
+    let mut astray: Vec<Reachable<'_>> = snapshot.reachable().collect();
+    astray.retain(|(id, _)| {
+        targets.contains(id)
+            && !follows(snapshot, *id, writer)
+            && known.sources[*id] != Some(writer_id)
+    });
+    if let Some((id, change)) = next_change(case, known, &astray, writer, policy)? {
+        return Ok((writer_id, Next::Change(id, change)));
+    }
+
+    // 2. Wait for those that do not follow yet. A server that is down ends the attempt, so it comes
+    // last.
+    let is_down = |id: &ServerId| snapshot.absence(*id).is_some_and(|absence| absence.down);
+    let not_following = targets
+        .into_iter()
+        .filter(|id| !follows(snapshot, *id, writer));
+    match not_following.min_by_key(is_down) {
+        Some(id) => Ok((writer_id, Next::Await(id))),
+        None => Ok((writer_id, Next::CatchUp)),
+    }
+}
+
+/// The writer that the targets must follow, according to the rules that all products share.
+fn writer_to_follow<'a>(case: Case<'a>, targets: &[ServerId]) -> Result<Reachable<'a>, Obstacle> {
     let no_server = || {
-        AttemptVerdict::refuse(
-            format!("{} has no server", case.op().region),
-            RetryAdvice::Never,
-        )
+        let why = format!("{} has no server", case.op().region);
+        Obstacle::refuse(why, RetryAdvice::Never)
     };
-    let first = targets
+
+    // If the region has no server but a writer, those rules say why that one cannot rejoin.
+    let first_of_region =
+        (0..case.snapshot.servers.len()).find(|id| case.is_in_requested_region(*id));
+    let server = targets
         .first()
         .copied()
-        .or((0..snapshot.servers.len()).find(|id| case.is_in_requested_region(*id)));
-    let writer = source(snapshot, request, first.ok_or_else(no_server)?)?;
-    let state = snapshot.state(writer).ok_or_else(no_server)?;
+        .or(first_of_region)
+        .ok_or_else(no_server)?;
+    undisputed_writer(case, server)
+}
 
-    let follows = |server @ (_, own): Reachable<'_>| {
-        snapshot
-            .chain(server)
-            .any(|(upstream, _)| upstream == writer)
-            && stream_id(own) == stream_id(state)
-    };
-    let astray = snapshot.reachable().filter(|server @ (id, _)| {
-        targets.contains(id) && !follows(*server) && known.sources[*id] != Some(writer)
-    });
-    let (contained, diverged): (Vec<_>, Vec<_>) =
-        astray.partition(|(_, own)| surplus(own, state) == Surplus::None);
-    let change = |id: ServerId, change| Ok((writer, Next::Change(id, change)));
-    if let Some((id, _)) = diverged
+/// Whether a server is connected to the writer, directly or through other replicas, and has the
+/// writer's replication ID.
+fn follows(snapshot: &Snapshot, id: ServerId, (writer_id, writer): Reachable<'_>) -> bool {
+    snapshot.state(id).is_some_and(|own| {
+        snapshot.is_downstream_of((id, own), writer_id) && stream_id(own) == stream_id(writer)
+    })
+}
+
+/// The next change to one of the servers that do not follow the writer; `None` if `astray` is
+/// empty.
+fn next_change(
+    case: Case<'_>,
+    known: Known<'_>,
+    astray: &[Reachable<'_>],
+    writer @ (_, writer_state): Reachable<'_>,
+    policy: LostCommits,
+) -> Result<Option<(ServerId, Change)>, Obstacle> {
+    let (without_own_data, diverged): (Vec<Reachable<'_>>, Vec<Reachable<'_>>) = astray
+        .iter()
+        .partition(|(_, own)| surplus(own, writer_state) == Surplus::None);
+
+    // 1. Detach every replica with data of its own, before its source is resynchronised.
+    if let Some(&(id, _)) = diverged
         .iter()
         .find(|(_, own)| own.role != WriteRole::Fenced)
     {
-        return change(*id, Change::Detach);
+        return Ok(Some((id, Change::Detach)));
     }
 
-    if let Some(server @ (id, own)) = contained.first() {
-        spares_replicas(case, known, *server, state)?;
-        let is_safe = is_partial(own.log.position(), state)
-            || known.saved.iter().any(|(saved, _)| saved == id);
-        return change(
-            *id,
-            if is_safe {
-                Change::Repoint
-            } else {
-                Change::SetAside
-            },
-        );
+    // 2. Repoint the servers that lose nothing. A full resynchronisation discards the data before
+    // the copy is loaded, so that data is set aside first.
+    if let Some(&server @ (id, own)) = without_own_data.first() {
+        refuse_overwriting_replicas(case, known, server, writer_state)?;
+
+        let keeps_data = is_partial(own.log.position(), writer_state);
+        let is_set_aside = known.saved.iter().any(|(saved, _)| *saved == id);
+        let change = if keeps_data || is_set_aside {
+            Change::Repoint
+        } else {
+            Change::SetAside
+        };
+        return Ok(Some((id, change)));
     }
 
-    approved(case, &diverged, (writer, state), policy)?;
-    if let Some(server @ (id, own)) = diverged.first() {
-        spares_replicas(case, known, *server, state)?;
+    // 3. Save and replace the data of the others. A file counts only if the server has not changed
+    // since it was saved.
+    ask_before_discarding(case, &diverged, writer, policy)?;
+    if let Some(&server @ (id, own)) = diverged.first() {
+        refuse_overwriting_replicas(case, known, server, writer_state)?;
+
         let is_saved = known
             .saved
             .iter()
-            .any(|(saved, log)| saved == id && *log == own.log);
-        return change(
-            *id,
-            if is_saved {
-                Change::Replace(bytes(own, state))
-            } else {
-                Change::Save
-            },
-        );
+            .any(|(saved, log)| *saved == id && *log == own.log);
+        let change = if is_saved {
+            Change::Replace(surplus_bytes(own, writer_state))
+        } else {
+            Change::Save
+        };
+        return Ok(Some((id, change)));
     }
 
-    let waiting = targets
-        .into_iter()
-        .filter(|id| !snapshot.state(*id).is_some_and(|own| follows((*id, own))));
-
-    // A server that is down ends the attempt, so it comes last.
-    let awaited = waiting.min_by_key(|id| {
-        snapshot
-            .absent()
-            .any(|(absent, why)| absent == *id && why.down)
-    });
-    Ok((writer, awaited.map_or(Next::CatchUp, Next::Await)))
+    Ok(None)
 }
 
+/// A Redis server's current replication ID.
 fn stream_id(state: &ReportedState) -> Option<&str> {
     match &state.log {
         Log::Offsets(offsets) => Some(&offsets.current.id),
@@ -266,7 +316,9 @@ fn stream_id(state: &ReportedState) -> Option<&str> {
     }
 }
 
-fn bytes(own: &ReportedState, writer: &ReportedState) -> Option<u64> {
+/// The bytes of replication stream that a server has and the writer lacks, if there is a known
+/// number.
+fn surplus_bytes(own: &ReportedState, writer: &ReportedState) -> Option<u64> {
     if let Surplus::Known(bytes) = surplus(own, writer) {
         Some(bytes)
     } else {
@@ -276,22 +328,24 @@ fn bytes(own: &ReportedState, writer: &ReportedState) -> Option<u64> {
 
 /// Refuses to resynchronise a server whose replica in another region would lose data that is saved
 /// nowhere. The resynchronisation also reaches the replicas of its replicas.
-fn spares_replicas(
+fn refuse_overwriting_replicas(
     case: Case<'_>,
     known: Known<'_>,
     (id, own): Reachable<'_>,
     writer: &ReportedState,
 ) -> Result<(), Obstacle> {
-    let sources = |of: ServerId| {
-        std::iter::successors(known.sources[of], |source| known.sources[*source])
-            .take(known.sources.len())
+    // A chain with more links than servers is a cycle.
+    let is_replica = |other: ServerId| {
+        let sources = std::iter::successors(known.sources[other], |source| known.sources[*source]);
+        sources.take(known.sources.len()).any(|source| source == id)
     };
-    let at_risk = case.others(id).find(|(other, state)| {
-        sources(*other).any(|source| source == id)
-            && [own, writer]
-                .into_iter()
-                .all(|holder| surplus(state, holder) != Surplus::None)
-    });
+    let has_unique_data = |state: &ReportedState| {
+        surplus(state, own) != Surplus::None && surplus(state, writer) != Surplus::None
+    };
+
+    let at_risk = case
+        .others(id)
+        .find(|(other, state)| is_replica(*other) && has_unique_data(state));
     let Some((other, _)) = at_risk else {
         return Ok(());
     };
@@ -305,10 +359,12 @@ fn spares_replicas(
     Err(Obstacle::refuse(why, RetryAdvice::Backoff))
 }
 
-fn approved(
+/// Asks an operator before the diverged servers give up their writes, unless that is approved or
+/// the policy says that saving them is enough.
+fn ask_before_discarding(
     case: Case<'_>,
     diverged: &[Reachable<'_>],
-    (writer, state): Reachable<'_>,
+    (writer_id, writer_state): Reachable<'_>,
     policy: LostCommits,
 ) -> Result<(), Obstacle> {
     // Redis counts the bytes of its stream, but not the writes in them.
@@ -321,24 +377,25 @@ fn approved(
         return Ok(());
     }
 
-    let writer = case.name(writer);
-    let each = diverged
-        .iter()
-        .map(|(id, own)| match (case.name(*id), bytes(own, state)) {
-            (name, Some(bytes)) => {
+    let writer = case.name(writer_id);
+    let mut losses = Vec::new();
+    for (id, own) in diverged {
+        let name = case.name(*id);
+        losses.push(match surplus_bytes(own, writer_state) {
+            Some(bytes) => {
                 format!("{name} has {bytes} bytes of replication stream that {writer} lacks")
             }
-            (name, None) => {
-                format!(
-                    "{name} shares no replication ID with {writer}, and may have writes that \
-                     {writer} lacks"
-                )
-            }
+            None => format!(
+                "{name} shares no replication ID with {writer}, and may have writes that \
+                 {writer} lacks"
+            ),
         });
+    }
+
     let question = format!(
         "{}. Following {writer} discards these writes. Each server first saves an RDB file, so \
          that you can still read them. Make {} a standby?",
-        each.collect::<Vec<_>>().join(". "),
+        losses.join(". "),
         case.op().region
     );
     Err(Obstacle::Ask { question, hazards })

@@ -69,96 +69,107 @@ impl Monitoring<'_> {
     /// Why the Sentinels do not agree that the server is their master; `None` if none of them
     /// objects.
     pub fn dispute(self) -> Option<String> {
-        self.sentinels.iter().find_map(|sentinel| {
+        let (address, run_id) = self.server;
+
+        for sentinel in self.sentinels {
+            let Ok(Some(watch)) = &sentinel.watch else {
+                continue;
+            };
             let name = self.name(sentinel);
-            let watch = sentinel.watch.as_ref().ok()?.as_ref()?;
-            let (address, run_id) = self.server;
-            match (
-                watch.is_failing_over,
-                watch.run_id == run_id || watch.address == address.to_string(),
-            ) {
-                (true, _) => Some(format!(
+
+            if watch.is_failing_over {
+                return Some(format!(
                     "{name} is failing over: wait until it has finished"
-                )),
-                (false, false) => Some(format!(
+                ));
+            }
+
+            let monitors_server = watch.run_id == run_id || watch.address == address.to_string();
+            if !monitors_server {
+                return Some(format!(
                     "{name} monitors {}, not the writer {address}: wait for its failover, or run \
                      SENTINEL REMOVE {} there",
                     watch.address, self.master
-                )),
-                (false, true) => None,
+                ));
             }
-        })
+        }
+
+        None
     }
 
     /// What is wrong with the Sentinels, if the server has this role.
     pub fn defects(self, role: WriteRole) -> Vec<Defect> {
         let is_writer = role == WriteRole::Writer;
-        let master = self.master;
-        let dispute = if is_writer {
-            self.dispute()
-                .map(|why| Defect::new(Concern::Handover, why))
-        } else {
-            None
-        };
-        let each = self.sentinels.iter().filter_map(|sentinel| {
-            let (concern, what) = match &sentinel.watch {
-                Err(why) => (
-                    Concern::Handover,
-                    format!(
-                        "cannot be stopped or started ({why}): repair it, or remove it from \
-                         `sentinels`"
-                    ),
-                ),
-                Ok(None) if is_writer => (
-                    Concern::Readiness,
-                    format!(
-                        "does not monitor the writer: a `role: writer` stage for {} starts it",
-                        self.region
-                    ),
-                ),
-                Ok(Some(watch)) if !is_writer && watch.is_down => (
-                    Concern::Handover,
-                    format!(
-                        "monitors {}, which is not a working primary: unless the writer is in {}, \
-                         run SENTINEL REMOVE {master} there",
-                        watch.address, self.region
-                    ),
-                ),
-                Ok(Some(watch)) if is_writer && watch.has_scripts => (
-                    Concern::Handover,
-                    "has a notification-script or client-reconfig-script, which a move would \
-                     remove for good: remove it from the Sentinel's file"
-                        .to_owned(),
-                ),
-                Ok(Some(watch)) if is_writer && watch.options != self.options => {
-                    let pairs = watch
-                        .options
-                        .settings()
-                        .into_iter()
-                        .zip(self.options.settings());
-                    let changes = pairs.filter(|(is, wanted)| is != wanted);
-                    let changes: Vec<String> = changes
-                        .map(|((name, is), (_, wanted))| format!("{name} from {is} to {wanted}"))
-                        .collect();
-                    (
-                        Concern::Note,
-                        format!(
-                            "gets the settings of `sentinels` at a move: {}",
-                            changes.join(", ")
-                        ),
-                    )
-                }
-                Ok(_) => return None,
-            };
-            Some(Defect::new(
-                concern,
-                format!("{} {what}", self.name(sentinel)),
-            ))
-        });
-        dispute.into_iter().chain(each).collect()
+        let mut defects = Vec::new();
+
+        if is_writer && let Some(why) = self.dispute() {
+            defects.push(Defect::new(Concern::Handover, why));
+        }
+        for sentinel in self.sentinels {
+            defects.extend(self.defect_of(sentinel, is_writer));
+        }
+
+        defects
+    }
+
+    /// What is wrong with one Sentinel. `is_writer`: the server accepts writes, so the Sentinel
+    /// should monitor it.
+    fn defect_of(self, sentinel: &Sentinel, is_writer: bool) -> Option<Defect> {
+        let name = self.name(sentinel);
+        let Self { region, master, .. } = self;
+
+        match &sentinel.watch {
+            Err(why) => {
+                let what = format!(
+                    "{name} cannot be stopped or started ({why}): repair it, or remove it from \
+                     `sentinels`"
+                );
+                Some(Defect::new(Concern::Handover, what))
+            }
+            Ok(None) if is_writer => {
+                let what = format!(
+                    "{name} does not monitor the writer: a `role: writer` stage for {region} \
+                     starts it"
+                );
+                Some(Defect::new(Concern::Readiness, what))
+            }
+            Ok(Some(watch)) if !is_writer && watch.is_down => {
+                let what = format!(
+                    "{name} monitors {}, which is not a working primary: unless the writer is in \
+                     {region}, run SENTINEL REMOVE {master} there",
+                    watch.address
+                );
+                Some(Defect::new(Concern::Handover, what))
+            }
+            Ok(Some(watch)) if is_writer && watch.has_scripts => {
+                let what = format!(
+                    "{name} has a notification-script or client-reconfig-script, which a move \
+                     would remove for good: remove it from the Sentinel's file"
+                );
+                Some(Defect::new(Concern::Handover, what))
+            }
+            Ok(Some(watch)) if is_writer && watch.options != self.options => {
+                let changes = describe_changes(watch.options, self.options);
+                let what = format!("{name} gets the settings of `sentinels` at a move: {changes}");
+                Some(Defect::new(Concern::Note, what))
+            }
+            Ok(_) => None,
+        }
     }
 }
 
+/// Lists the settings in which a Sentinel differs from the configuration.
+fn describe_changes(current: SentinelOptions, wanted: SentinelOptions) -> String {
+    let mut changes = Vec::new();
+    for ((name, from), (_, to)) in current.settings().into_iter().zip(wanted.settings()) {
+        if from != to {
+            changes.push(format!("{name} from {from} to {to}"));
+        }
+    }
+    changes.join(", ")
+}
+
+/// Whether the daemon, the obligation or a reachable server knows a promotion that this server's
+/// history lacks.
 fn is_replaced(snapshot: &Snapshot, op: &DatabaseOp, state: &ReportedState) -> bool {
     let owed = op.owed.as_ref().and_then(|owed| owed.promotion);
     op.promoted
@@ -172,14 +183,11 @@ fn is_replaced(snapshot: &Snapshot, op: &DatabaseOp, state: &ReportedState) -> b
 /// The server that its region's Sentinels should monitor: the only writer, unless a promotion has
 /// replaced it.
 pub fn master(snapshot: &Snapshot, op: &DatabaseOp) -> Option<ServerId> {
-    let mut writers = snapshot
-        .reachable()
-        .filter(|(_, state)| state.role == WriteRole::Writer);
-    let (id, state) = writers.next()?;
-    if writers.next().is_some() {
-        return None;
+    let writers: Vec<_> = snapshot.writers().collect();
+    match writers[..] {
+        [(id, state)] if !is_replaced(snapshot, op, state) => Some(id),
+        _ => None,
     }
-    (!is_replaced(snapshot, op, state)).then_some(id)
 }
 
 /// Whether a `reader` stage or an obligation must stop the Sentinels of its region. `is_fenced`:
@@ -187,15 +195,20 @@ pub fn master(snapshot: &Snapshot, op: &DatabaseOp) -> Option<ServerId> {
 ///
 /// An obligation may outlast a move back to its region, whose Sentinels must then keep monitoring.
 pub fn must_stop(snapshot: &Snapshot, op: &DatabaseOp, is_fenced: bool) -> bool {
-    let mut own = snapshot
-        .reachable()
-        .filter(|(id, _)| op.nodes[*id].region == op.region);
-    let has_role = own.any(|(_, state)| {
-        let is_promoted = state
-            .record
-            .as_ref()
-            .is_some_and(|record| !record.is_fence() && record.region == op.region);
-        state.role == WriteRole::Writer || (is_promoted && !is_replaced(snapshot, op, state))
-    });
-    !has_role && (is_fenced || master(snapshot, op).is_some())
+    for (id, state) in snapshot.reachable() {
+        if op.nodes[id].region != op.region {
+            continue;
+        }
+
+        // The region keeps the role even while only a replica of its promoted server answers.
+        let is_region_promoted = state
+            .recorded_promotion()
+            .is_some_and(|record| record.region == op.region);
+        if state.is_writer() || (is_region_promoted && !is_replaced(snapshot, op, state)) {
+            return false;
+        }
+    }
+
+    let has_writer_elsewhere = master(snapshot, op).is_some();
+    is_fenced || has_writer_elsewhere
 }

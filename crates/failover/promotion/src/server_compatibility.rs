@@ -3,7 +3,7 @@
 use pointsman_config::Lag;
 
 use super::request::Case;
-use super::snapshot::{Concern, Defect, Reachable, ReportedState, WriteRole};
+use super::snapshot::{Concern, Defect, Reachable};
 use crate::profile::{RedisMemory, SettingLimit};
 
 /// The defect if a server with the limits `own` cannot follow a writer with the limits `writers`.
@@ -11,44 +11,55 @@ pub fn cannot_follow(
     (name, own): (&str, &[SettingLimit]),
     (writer, writers): (&str, &[SettingLimit]),
 ) -> Option<Defect> {
-    let lower = own.iter().filter(|own| !own.is_changing).filter_map(|own| {
-        writers
+    let mut differences = Vec::new();
+    let mut fix = Vec::new();
+
+    for limit in own {
+        // The value that the next start applies is unknown.
+        if limit.is_changing {
+            continue;
+        }
+
+        let higher = writers
             .iter()
-            .find(|theirs| theirs.name == own.name && theirs.value > own.value)
-            .map(|theirs| (own, theirs))
-    });
-    let (values, mut fix): (Vec<_>, Vec<_>) = lower
-        .map(|(own, theirs)| {
-            (
-                format!(
-                    "{} is {} there and {} on {writer}",
-                    own.name, own.value, theirs.value
-                ),
-                format!("ALTER SYSTEM SET {} = {};", own.name, theirs.value),
-            )
-        })
-        .unzip();
+            .find(|other| other.name == limit.name && other.value > limit.value);
+        if let Some(higher) = higher {
+            let setting = &limit.name;
+            differences.push(format!(
+                "{setting} is {} there and {} on {writer}",
+                limit.value, higher.value
+            ));
+            fix.push(format!("ALTER SYSTEM SET {setting} = {};", higher.value));
+        }
+    }
+    if differences.is_empty() {
+        return None;
+    }
+
     fix.push("SELECT pg_reload_conf();".to_owned());
     let what = format!(
         "{name} cannot start as a standby of {writer}: {}",
-        values.join(", ")
+        differences.join(", ")
     );
-    (!values.is_empty()).then(|| Defect::new(Concern::Readiness, what).fix(fix))
+    Some(Defect::new(Concern::Readiness, what).fix(fix))
 }
 
 /// The defect if a replica would evict keys or refuse writes as the writer, because its limit is
 /// lower than the writer's.
 fn cannot_hold(name: &str, own: RedisMemory, writers: Option<RedisMemory>) -> Option<Defect> {
     let limit = own.limit?;
+    let margin = limit / 10;
 
-    // A cache is always at its limit, so without the writer's limit only a clear excess shows a
-    // difference.
     let (is_too_small, wanted) = match writers {
         Some(writers) if writers.limit.is_some_and(|writers| writers <= limit) => return None,
-        Some(writers) => (own.used > limit - limit / 10, writers.limit.unwrap_or(0)),
-        None if own.used > limit.saturating_add(limit / 10) => (true, own.used.saturating_mul(2)),
+        // The writer's limit is higher. In the fix, 0 means no limit.
+        Some(writers) => (own.used > limit - margin, writers.limit.unwrap_or(0)),
+        // A cache is always at its limit, so without the writer's limit only a clear excess shows a
+        // difference.
+        None if own.used > limit.saturating_add(margin) => (true, own.used.saturating_mul(2)),
         None => return None,
     };
+
     let used = Lag::Bytes(own.used);
     let limit = Lag::Bytes(limit);
     let defect = if is_too_small {
@@ -76,34 +87,31 @@ impl Case<'_> {
     /// The defects of a server that is to become the writer, including those that only a comparison
     /// shows.
     pub(super) fn defects_as_writer(self, (id, own): Reachable<'_>) -> Vec<Defect> {
-        let is_source = |state: &ReportedState| {
-            state.role == WriteRole::Writer || self.has_fenced_writer(state)
-        };
-        let writers = self
-            .others(id)
-            .find(|(_, state)| is_source(state))
-            .and_then(|(_, it)| it.profile.memory);
-        let memory = if own.role == WriteRole::Standby {
-            own.profile.memory
-        } else {
-            None
-        };
-        own.defects
-            .iter()
-            .cloned()
-            .chain(memory.and_then(|own| cannot_hold(&self.name(id), own, writers)))
-            .collect()
+        let mut defects = own.defects.clone();
+
+        // A Redis replica ignores its memory limit until it is promoted.
+        if !own.is_primary()
+            && let Some(memory) = own.profile.memory
+        {
+            let writer = self
+                .others(id)
+                .find(|(_, state)| state.is_writer() || self.has_fenced_writer(state));
+            let writers_memory = writer.and_then(|(_, state)| state.profile.memory);
+            defects.extend(cannot_hold(&self.name(id), memory, writers_memory));
+        }
+
+        defects
     }
 
     /// The defect if `standby` could not follow `writer`.
     pub(super) fn cannot_follow(
         self,
-        standby: Reachable<'_>,
-        writer: Reachable<'_>,
+        (standby_id, standby): Reachable<'_>,
+        (writer_id, writer): Reachable<'_>,
     ) -> Option<Defect> {
         cannot_follow(
-            (&self.name(standby.0), &standby.1.profile.limits),
-            (&self.name(writer.0), &writer.1.profile.limits),
+            (&self.name(standby_id), &standby.profile.limits),
+            (&self.name(writer_id), &writer.profile.limits),
         )
     }
 }

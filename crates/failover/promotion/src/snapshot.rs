@@ -334,6 +334,17 @@ impl Snapshot {
         (0..self.servers.len()).filter_map(|id| Some((id, self.state(id)?)))
     }
 
+    /// The servers that answer and accept writes.
+    pub(crate) fn writers(&self) -> impl Iterator<Item = Reachable<'_>> {
+        self.reachable().filter(|(_, state)| state.is_writer())
+    }
+
+    /// Why a server does not answer; `None` if it is not absent.
+    pub(crate) fn absence(&self, id: ServerId) -> Option<&Absence> {
+        let (_, absence) = self.absent().find(|(absent, _)| *absent == id)?;
+        Some(absence)
+    }
+
     /// The servers that do not answer, followed by one server of each region that has no leader.
     pub fn absent(&self) -> impl Iterator<Item = (ServerId, &Absence)> + Clone {
         let servers = self.servers.iter().enumerate();

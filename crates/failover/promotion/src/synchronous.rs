@@ -17,21 +17,23 @@ pub struct Synchronous {
 impl Synchronous {
     /// The number of standbys that the setting asks for, and the names that count.
     fn demand(&self) -> (usize, Vec<String>) {
-        // `[FIRST] 2 (a, b)`, `ANY 2 (a, b)`, or `a, b`, which asks for one.
-        let counted = self.setting.split_once('(').and_then(|(head, list)| {
-            Some((
-                head.split_whitespace().last()?.parse().ok()?,
-                list.trim_end().strip_suffix(')')?,
-            ))
-        });
-        let (wanted, list) = counted.unwrap_or((1, &self.setting));
-        (wanted, names(list))
+        // `[FIRST] 2 (a, b)` or `ANY 2 (a, b)`.
+        if let Some((head, rest)) = self.setting.split_once('(')
+            && let Some(number) = head.split_whitespace().last()
+            && let Ok(wanted) = number.parse()
+            && let Some(list) = rest.trim_end().strip_suffix(')')
+        {
+            return (wanted, names(list));
+        }
+
+        // `a, b` asks for one of them.
+        (1, names(&self.setting))
     }
 
     /// Whether a standby with this `application_name` can confirm commits.
     pub fn counts(&self, standby: &str) -> bool {
-        self.demand()
-            .1
+        let (_, names) = self.demand();
+        names
             .iter()
             .any(|name| name == "*" || name.eq_ignore_ascii_case(standby))
     }
@@ -43,12 +45,10 @@ impl Synchronous {
 
     /// Whether the connected standbys and these are enough.
     pub fn is_met_with(&self, more: &[&str]) -> bool {
-        let standbys = self
-            .connected
-            .iter()
-            .map(String::as_str)
-            .chain(more.iter().copied());
-        standbys.filter(|standby| self.counts(standby)).count() >= self.demand().0
+        let (wanted, _) = self.demand();
+        let connected = self.connected.iter().map(String::as_str);
+        let standbys = connected.chain(more.iter().copied());
+        standbys.filter(|standby| self.counts(standby)).count() >= wanted
     }
 
     /// Whether commits would wait if one standby with this name were not connected.

@@ -27,26 +27,27 @@ impl Timelines {
 
     /// Reads the history file of a timeline; `None` if it is invalid.
     pub fn parse(current: u32, history: &str) -> Option<Self> {
-        let entry = |line: &str| {
-            let mut fields = line.split_whitespace();
-            let timeline = fields.next()?.parse().ok()?;
-            let (high, low) = fields.next()?.split_once('/')?;
-            let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
-            Some((timeline, half(high)? << 32 | half(low)?))
-        };
+        let mut ancestors = Vec::new();
+        for line in history.lines().map(str::trim) {
+            if !line.is_empty() && !line.starts_with('#') {
+                ancestors.push(parse_ancestor(line)?);
+            }
+        }
+        let timelines = Self { ancestors, current };
 
-        let lines = history
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let ancestors: Vec<(u32, u64)> = lines.map(entry).collect::<Option<_>>()?;
-        let numbers = ancestors
-            .iter()
-            .map(|(timeline, _)| *timeline)
-            .chain([current]);
-        let is_valid =
-            numbers.is_sorted_by(|one, next| one < next) && ancestors.is_empty() == (current == 1);
-        is_valid.then_some(Self { ancestors, current })
+        // Every timeline but the first has ancestors, and their numbers increase.
+        let is_first = current == 1;
+        let is_increasing = timelines.numbers().is_sorted_by(|one, next| one < next);
+        if !is_increasing || timelines.ancestors.is_empty() != is_first {
+            return None;
+        }
+        Some(timelines)
+    }
+
+    /// The numbers of the ancestors and of the current timeline, oldest first.
+    fn numbers(&self) -> impl Iterator<Item = u32> {
+        let ancestors = self.ancestors.iter().map(|(timeline, _)| *timeline);
+        ancestors.chain([self.current])
     }
 
     /// How the history of `other` continues this one; `None` if it does not.
@@ -54,13 +55,12 @@ impl Timelines {
     /// This is only a claim. Two servers that are promoted at the same position write equal history
     /// files, so the caller must also compare the log itself.
     pub fn within(&self, other: &Self) -> Option<Kinship> {
-        match other
-            .ancestors
-            .strip_prefix(self.ancestors.as_slice())?
-            .first()
-        {
-            None => (other.current == self.current).then_some(Kinship::Same),
-            Some((timeline, end)) => (*timeline == self.current).then_some(Kinship::ForkedAt(*end)),
+        // The other history must begin with the same ancestors, and continue with this timeline.
+        let later_ancestors = other.ancestors.strip_prefix(self.ancestors.as_slice())?;
+        match later_ancestors.first() {
+            None if other.current == self.current => Some(Kinship::Same),
+            Some(&(timeline, end)) if timeline == self.current => Some(Kinship::ForkedAt(end)),
+            _ => None,
         }
     }
 
@@ -91,40 +91,56 @@ impl Timelines {
     /// The first log file of each ancestor that began at `end` or later. A standby at `end` streams
     /// the previous timeline from it, but a second promotion within the file renames it.
     pub fn first_files_from(&self, end: u64, segment_size: u64) -> Vec<String> {
-        let later = self.ancestors.windows(2).filter(|pair| pair[0].1 >= end);
-        later
-            .map(|pair| file_name(pair[1].0, pair[0].1 / segment_size, segment_size))
-            .collect()
+        let mut files = Vec::new();
+
+        // A timeline begins where the one before it ends.
+        for pair in self.ancestors.windows(2) {
+            let (_, begin) = pair[0];
+            let (timeline, _) = pair[1];
+            if begin >= end {
+                files.push(file_name(timeline, begin / segment_size, segment_size));
+            }
+        }
+        files
     }
 
     /// The name and content of the history file of each timeline after `known`.
     pub fn history_files_after(&self, known: u32) -> Vec<(String, String)> {
-        let numbers = self
-            .ancestors
-            .iter()
-            .map(|(timeline, _)| *timeline)
-            .chain([self.current]);
         let line = |(timeline, end): &(u32, u64)| format!("{timeline}\t{}\tpromoted\n", lsn(*end));
-        let file = |(nth, timeline): (usize, u32)| {
-            Some((
-                Self::history_file(timeline)?,
-                self.ancestors[..nth].iter().map(line).collect(),
-            ))
-        };
-        numbers
-            .enumerate()
-            .filter(|(_, timeline)| *timeline > known)
-            .filter_map(file)
-            .collect()
+
+        // The file of a timeline lists all timelines before it.
+        let mut files = Vec::new();
+        for (index, timeline) in self.numbers().enumerate() {
+            if timeline > known
+                && let Some(name) = Self::history_file(timeline)
+            {
+                let content = self.ancestors[..index].iter().map(line).collect();
+                files.push((name, content));
+            }
+        }
+        files
     }
 }
 
+/// Reads a line of a history file, such as `1 0/3000158 reason`: a timeline, and where it ends.
+fn parse_ancestor(line: &str) -> Option<(u32, u64)> {
+    let mut fields = line.split_whitespace();
+    let timeline = fields.next()?.parse().ok()?;
+
+    let (high, low) = fields.next()?.split_once('/')?;
+    let high = u32::from_str_radix(high, 16).ok()?;
+    let low = u32::from_str_radix(low, 16).ok()?;
+    Some((timeline, u64::from(high) << 32 | u64::from(low)))
+}
+
+/// PostgreSQL's name for the log file with this number: the timeline, the 4 GiB range of the log,
+/// and the number of the file within that range.
 fn file_name(timeline: u32, number: u64, segment_size: u64) -> String {
-    let per_name = (1 << 32) / segment_size;
+    let files_per_range = (1 << 32) / segment_size;
     format!(
         "{timeline:08X}{:08X}{:08X}",
-        number / per_name,
-        number % per_name
+        number / files_per_range,
+        number % files_per_range
     )
 }
 

@@ -22,74 +22,69 @@ impl Case<'_> {
         (id, own): Reachable<'_>,
     ) -> Option<Defect> {
         // Patroni copies slots without marking them.
-        let is_copy = |it: &Slot| it.is_synced || self.op().is_managed();
-        let lacks = |slot: &&Slot| {
-            !own.profile
-                .role
-                .slots
-                .iter()
-                .any(|it| it.name == slot.name && is_copy(it))
-        };
+        let is_copy = |slot: &Slot| slot.is_synced || self.op().is_managed();
+        let own_slots = &own.profile.role.slots;
 
-        let missing = writer
-            .profile
-            .role
-            .slots
-            .iter()
-            .filter(|slot| slot.fails_over)
-            .filter(lacks);
-        let names: Vec<String> = missing.map(|slot| slot.name.clone()).collect();
-        (!names.is_empty()).then(|| {
-            let what = format!(
-                "{} has no synchronised copy of these failover slots, so their subscribers miss \
-                 changes after a move: {}. It needs sync_replication_slots, hot_standby_feedback, \
-                 primary_slot_name, a dbname in primary_conninfo, and no slot of its own with such \
-                 a name",
-                self.name(id),
-                listed(&names)
-            );
-            Defect::new(Concern::Handover, what)
-        })
+        let mut missing = Vec::new();
+        for slot in &writer.profile.role.slots {
+            let has_copy = own_slots
+                .iter()
+                .any(|own| own.name == slot.name && is_copy(own));
+            if slot.fails_over && !has_copy {
+                missing.push(slot.name.clone());
+            }
+        }
+        if missing.is_empty() {
+            return None;
+        }
+
+        let what = format!(
+            "{} has no synchronised copy of these failover slots, so their subscribers miss \
+             changes after a move: {}. It needs sync_replication_slots, hot_standby_feedback, \
+             primary_slot_name, a dbname in primary_conninfo, and no slot of its own with such \
+             a name",
+            self.name(id),
+            listed(&missing)
+        );
+        Some(Defect::new(Concern::Handover, what))
     }
 
     /// What the writer has, and a standby would lack as its successor.
     pub(super) fn lost_with_role(
         self,
-        writer: Reachable<'_>,
-        standby: Reachable<'_>,
+        writer @ (_, writer_state): Reachable<'_>,
+        standby @ (standby_id, standby_state): Reachable<'_>,
     ) -> Vec<Defect> {
-        let theirs = &writer.1.profile.role;
-        let own = &standby.1.profile.role;
-        let name = self.name(standby.0);
-        let mut defects = Vec::from_iter(self.missing_slots(writer, standby));
-        if own.awaited_slots.contains(&own.own_slot) {
+        let of_writer = &writer_state.profile.role;
+        let of_standby = &standby_state.profile.role;
+        let name = self.name(standby_id);
+
+        let mut defects = Vec::new();
+        defects.extend(self.missing_slots(writer, standby));
+
+        if of_standby.awaited_slots.contains(&of_standby.own_slot) {
             let what = format!(
                 "logical subscribers of {name} would wait for ever: its synchronized_standby_slots \
                  names its own slot {}. Name the slots of its future standbys there",
-                own.own_slot
+                of_standby.own_slot
             );
             defects.push(Defect::new(Concern::Readiness, what));
         }
 
-        let settings = [
-            (
-                theirs.archives && !own.archives,
-                "archive its log",
-                "archive_mode = on",
-            ),
-            (
-                theirs.is_logical && !own.is_logical,
-                "serve logical subscribers",
-                "wal_level = logical",
-            ),
-        ];
-        for (_, purpose, setting) in settings.into_iter().filter(|(is_lost, ..)| *is_lost) {
+        let lacks_setting = |purpose: &str, setting: &str| {
             let what = format!(
                 "unlike the writer, {name} would not {purpose}: change that, and restart it"
             );
-            defects.push(
-                Defect::new(Concern::Note, what).fix([format!("ALTER SYSTEM SET {setting};")]),
-            );
+            Defect::new(Concern::Note, what).fix([format!("ALTER SYSTEM SET {setting};")])
+        };
+        if of_writer.archives && !of_standby.archives {
+            defects.push(lacks_setting("archive its log", "archive_mode = on"));
+        }
+        if of_writer.is_logical && !of_standby.is_logical {
+            defects.push(lacks_setting(
+                "serve logical subscribers",
+                "wal_level = logical",
+            ));
         }
 
         defects
@@ -100,33 +95,47 @@ impl Case<'_> {
 /// log files for ever, and with `hot_standby_feedback` it keeps VACUUM on the writer from removing
 /// rows.
 pub fn superseded_slots(snapshot: &Snapshot, writer: ServerId) -> Vec<(ServerId, &str)> {
-    let Some(state) = snapshot.state(writer) else {
+    let Some(writer_state) = snapshot.state(writer) else {
         return Vec::new();
     };
 
-    let theirs = &state.profile.role;
-    let has_moved = |slot: &Slot| {
-        let successor = theirs
-            .slots
-            .iter()
-            .find(|it| it.name == slot.name && it.is_active && it.is_logical == slot.is_logical);
-        if slot.is_logical {
-            // A new slot with the same name lacks the changes that this one still has.
-            successor.is_some_and(|it| it.is_synced)
-        } else {
-            // Another consumer, such as a backup tool, may use slots with one name on several
-            // servers.
-            snapshot.reachable().any(|(id, it)| {
-                it.profile.role.own_slot == slot.name && (id == writer || successor.is_some())
-            })
+    let mut superseded = Vec::new();
+    for (id, state) in snapshot.reachable() {
+        let is_standby_of_writer =
+            !state.is_primary() && state.promotion() == writer_state.promotion();
+        if !is_standby_of_writer {
+            continue;
         }
-    };
 
-    let standbys = snapshot
-        .reachable()
-        .filter(|(_, it)| !it.is_primary() && it.promotion() == state.promotion());
-    let slots = standbys
-        .flat_map(|(id, state)| state.profile.role.slots.iter().map(move |slot| (id, slot)));
-    let unused = slots.filter(|(_, slot)| !slot.is_active && !slot.is_synced && has_moved(slot));
-    unused.map(|(id, slot)| (id, slot.name.as_str())).collect()
+        for slot in &state.profile.role.slots {
+            let is_unused = !slot.is_active && !slot.is_synced;
+            if is_unused && has_consumer_moved(snapshot, slot, (writer, writer_state)) {
+                superseded.push((id, slot.name.as_str()));
+            }
+        }
+    }
+    superseded
+}
+
+/// Whether the consumer of a standby's slot now uses the writer, or has become the writer.
+fn has_consumer_moved(
+    snapshot: &Snapshot,
+    slot: &Slot,
+    (writer_id, writer): Reachable<'_>,
+) -> bool {
+    let slot_on_writer = writer.profile.role.slots.iter().find(|other| {
+        other.name == slot.name && other.is_active && other.is_logical == slot.is_logical
+    });
+
+    // A new logical slot with the same name lacks the changes that this one still has.
+    if slot.is_logical {
+        return slot_on_writer.is_some_and(|other| other.is_synced);
+    }
+
+    // Another consumer, such as a backup tool, may use slots with one name on several servers. So
+    // the slot must be that of a server of the cluster.
+    snapshot.reachable().any(|(id, state)| {
+        let is_consumer = state.profile.role.own_slot == slot.name;
+        is_consumer && (id == writer_id || slot_on_writer.is_some())
+    })
 }

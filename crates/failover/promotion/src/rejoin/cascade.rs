@@ -4,8 +4,9 @@
 //! If both then followed the new writer directly, `db1` would have no standby of its own, and the
 //! writer could not move back.
 //!
-//! The standby always catches up from the writer first, because a local upstream that has just got a
-//! new copy may lack the older log. So it protects the database even if that upstream never returns.
+//! The standby always catches up from the writer first, because a local upstream that has just got
+//! a new copy may lack the older log. So it protects the database even if that upstream never
+//! returns.
 
 use std::time::Duration;
 
@@ -102,18 +103,23 @@ impl Cascade {
         let upstream = op.local_upstream(id).filter(|it| *it != writer)?;
         let source = source_of(snapshot, id)?;
 
+        if source == upstream {
+            return Some(CascadeResult::Restored(upstream));
+        }
+        if source != writer {
+            return None;
+        }
+
         match &self.0 {
-            _ if source == upstream => Some(CascadeResult::Restored(upstream)),
-            _ if source != writer => None,
             State::GivenUp(why) => Some(CascadeResult::Refused(upstream, why.clone())),
             State::Untried | State::Trying(_) => Some(CascadeResult::Awaited(upstream)),
         }
     }
 }
 
+/// The server to which a standby is connected, if both answer.
 fn source_of(snapshot: &Snapshot, id: ServerId) -> Option<ServerId> {
-    let (source, _) = snapshot.upstream(snapshot.state(id)?)?;
-    Some(source)
+    snapshot.upstream_id(snapshot.state(id)?)
 }
 
 /// Whether a server gets the writer's log, and not from the standby that is to follow it.

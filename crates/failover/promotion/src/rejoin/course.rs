@@ -80,22 +80,27 @@ pub struct Course<S> {
 #[derive(Clone, Debug)]
 struct Waiting {
     progress: u64,
-    /// The limit of the current reason, and when that reason began.
-    current: (Duration, Mono),
+    /// The limit of the current reason.
+    limit: Duration,
+    /// When the current reason began.
+    since: Mono,
     /// The time spent earlier under each limit. A server that fails again and again alternates
     /// between two reasons.
     earlier: BTreeMap<Duration, Duration>,
 }
 
 impl Waiting {
-    /// Continues under this limit. Returns whether it is reached.
-    fn exceeds(&mut self, limit: Duration, now: Mono) -> bool {
-        let (before, since) = self.current;
-        if before != limit {
-            *self.earlier.entry(before).or_default() += now.since(since);
-            self.current = (limit, now);
+    /// Notes that the wait continues under `limit`, and returns whether the total time under that
+    /// limit has reached it.
+    fn has_reached(&mut self, limit: Duration, now: Mono) -> bool {
+        if limit != self.limit {
+            *self.earlier.entry(self.limit).or_default() += now.since(self.since);
+            self.limit = limit;
+            self.since = now;
         }
-        now.since(self.current.1) + self.earlier.get(&limit).copied().unwrap_or_default() >= limit
+
+        let earlier = self.earlier.get(&limit).copied().unwrap_or_default();
+        earlier + now.since(self.since) >= limit
     }
 }
 
@@ -122,60 +127,67 @@ impl<S> Course<S> {
 
     /// For how long the attempt has waited with this progress.
     pub fn waited(&self, progress: u64, now: Mono) -> Duration {
-        let same = self
-            .waiting
-            .as_ref()
-            .filter(|waiting| waiting.progress == progress);
-        same.map_or(Duration::ZERO, |waiting| now.since(waiting.current.1))
+        match &self.waiting {
+            Some(waiting) if waiting.progress == progress => now.since(waiting.since),
+            _ => Duration::ZERO,
+        }
     }
 
-    /// Takes the conclusion from an observation that began at `now`.
+    /// Takes the conclusion from an observation that began at `now`. It replaces all pending
+    /// actions.
     pub fn observed(&mut self, turn: Turn<S>, now: Mono) {
-        self.pending = match turn {
-            Turn::Done => [Action::Finish].into(),
+        self.pending.clear();
+
+        match turn {
+            Turn::Done => self.pending.push_back(Action::Finish),
             Turn::Steps(_) if self.done.len() >= self.steps_max => {
                 let why = format!(
                     "the servers do not follow the writer after {} steps",
                     self.done.len()
                 );
-                [Action::GiveUp(why)].into()
+                self.pending.push_back(Action::GiveUp(why));
             }
-            Turn::Steps(steps) => steps.into_iter().map(Action::Perform).collect(),
+            Turn::Steps(steps) => self.pending.extend(steps.into_iter().map(Action::Perform)),
             Turn::Wait {
                 why,
                 progress,
                 limit,
             } => {
-                let same = self
-                    .waiting
-                    .take()
-                    .filter(|waiting| waiting.progress == progress);
-                let new = Waiting {
-                    progress,
-                    current: (limit, now),
-                    earlier: BTreeMap::new(),
-                };
-                let waiting = self.waiting.insert(same.unwrap_or(new));
-                [if waiting.exceeds(limit, now) {
+                let is_stalled = self.note_wait(progress, limit, now);
+                let action = if is_stalled {
                     Action::GiveUp(why)
                 } else {
                     Action::Pause(why)
-                }]
-                .into()
+                };
+                self.pending.push_back(action);
             }
+        }
+    }
+
+    /// Continues the wait, or begins a new one if `progress` has changed. Returns whether the wait
+    /// has reached `limit`.
+    fn note_wait(&mut self, progress: u64, limit: Duration, now: Mono) -> bool {
+        let waiting = match self.waiting.take() {
+            Some(waiting) if waiting.progress == progress => waiting,
+            _ => Waiting {
+                progress,
+                limit,
+                since: now,
+                earlier: BTreeMap::new(),
+            },
         };
+        self.waiting.insert(waiting).has_reached(limit, now)
     }
 
     /// Takes the result of a step. `instead` replaces the remaining steps. A step that has to wait
     /// is not complete.
     pub fn performed(&mut self, step: S, instead: Option<Turn<S>>, now: Mono) {
-        if instead.is_none() {
+        if let Some(turn) = instead {
+            self.observed(turn, now);
+        } else {
             self.done.push(step);
             self.waiting = None;
         }
-        instead
-            .into_iter()
-            .for_each(|turn| self.observed(turn, now));
     }
 }
 

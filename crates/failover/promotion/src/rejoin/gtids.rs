@@ -7,7 +7,7 @@
 use pointsman_cluster::GtidSet;
 use pointsman_workflow::{LostCommits, RetryAdvice};
 
-use super::{Method, Next, Replacement, approved};
+use super::{Method, Next, Replacement, ask_before_discarding};
 use crate::loss::Counted;
 use crate::request::{Case, Request};
 use crate::snapshot::{Log, ReportedState, ServerId, Snapshot};
@@ -59,7 +59,7 @@ pub fn next(
     };
 
     let follows = follows(snapshot, id, writer);
-    let Some(lost) = surplus(own, state, follows) else {
+    let Some(lost) = count_own_transactions(own, state, follows) else {
         let why = format!(
             "{} and {} are different database products",
             case.name(id),
@@ -68,6 +68,8 @@ pub fn next(
         return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
     };
 
+    // A server without transactions of its own keeps its data, unless a repoint has failed or
+    // would prove nothing.
     let lost = match replication.trial {
         Trial::NotMade if lost.is_nothing() && !follows => return Ok(Next::Repoint),
         Trial::NotMade | Trial::Running if lost.is_nothing() => return Ok(Next::CatchUp),
@@ -78,7 +80,7 @@ pub fn next(
         },
     };
 
-    approved(case, (id, writer), lost, policy)?;
+    ask_before_discarding(case, (id, writer), lost, policy)?;
 
     // GTIDs do not cover changes outside the binary log, so even a count of zero proves nothing
     // about the old data.
@@ -107,18 +109,24 @@ pub fn follows(snapshot: &Snapshot, id: ServerId, writer: ServerId) -> bool {
 /// Whether a copy whose log ends at `position` was made of the writer, which had the transactions
 /// `before` when the copy began and has `after` now.
 pub fn is_copy_of(position: &GtidSet, before: &GtidSet, after: &GtidSet) -> bool {
-    let is_recent = position.clone().and(before.clone()).count() == position.count();
-    is_recent && after.lacks(position) == 0
+    let has_all_from_before = position.clone().and(before.clone()).count() == position.count();
+    let has_nothing_foreign = after.lacks(position) == 0;
+    has_all_from_before && has_nothing_foreign
 }
 
-/// The transactions that only `own` has; `None` if the two logs cannot be compared.
-fn surplus(own: &ReportedState, writer: &ReportedState, follows: bool) -> Option<Counted> {
-    let (
-        Log::Gtids { received: ours, .. },
-        Log::Gtids {
-            executed: theirs, ..
-        },
-    ) = (&own.log, &writer.log)
+/// The transactions that only `own` has; `None` if the two logs cannot be compared. `follows`: it
+/// replicates from the writer.
+fn count_own_transactions(
+    own: &ReportedState,
+    writer: &ReportedState,
+    follows: bool,
+) -> Option<Counted> {
+    let Log::Gtids { received: ours, .. } = &own.log else {
+        return None;
+    };
+    let Log::Gtids {
+        executed: theirs, ..
+    } = &writer.log
     else {
         return None;
     };
@@ -126,19 +134,24 @@ fn surplus(own: &ReportedState, writer: &ReportedState, follows: bool) -> Option
     let (transactions, is_doubtful) = match (ours, theirs) {
         (GtidSet::Mysql(_), GtidSet::Mysql(_)) => {
             // A writer sends a transaction before it lists it, and refuses a replica that really
-            // has more of its own.
-            let settled = series(ours, |name| !follows || !is_of(name, writer));
-            let is_writer_restored =
-                theirs.lacks(&series(&settled, |name| is_of(name, writer))) > 0;
-            let is_restored = ours.lacks(&series(theirs, |name| is_of(name, own))) > 0;
-            (theirs.lacks(&settled), is_restored || is_writer_restored)
+            // has more of its own. So the writer's series does not count while the server follows.
+            let settled = keep_series(ours, |series| !follows || !is_series_of(series, writer));
+
+            // A server that lacks transactions of its own series was restored.
+            let of_writer = keep_series(&settled, |series| is_series_of(series, writer));
+            let of_server = keep_series(theirs, |series| is_series_of(series, own));
+            let is_either_restored = theirs.lacks(&of_writer) > 0 || ours.lacks(&of_server) > 0;
+
+            (theirs.lacks(&settled), is_either_restored)
         }
-        // If the server's last source was promoted again, it may have given the same GTIDs to other
-        // transactions.
         (GtidSet::Mariadb(_), GtidSet::Mariadb(_)) => {
+            // If the server's last source was promoted again, it may have given the same GTIDs to
+            // other transactions.
             let has_missed_promotions = own.timeline().saturating_add(1) < writer.timeline();
+
             // A restored server uses the numbers of its lost transactions again.
             let is_either_restored = own.lacks_own(writer) || writer.lacks_own(own);
+
             let is_doubtful =
                 has_missed_promotions || is_either_restored || hides_errant(own, ours, theirs);
             (theirs.lacks(ours), is_doubtful)
@@ -156,11 +169,12 @@ fn surplus(own: &ReportedState, writer: &ReportedState, follows: bool) -> Option
 }
 
 /// Whether a series of MySQL's GTIDs was committed by this server.
-fn is_of(series: &str, server: &ReportedState) -> bool {
+fn is_series_of(series: &str, server: &ReportedState) -> bool {
     server.names.iter().any(|uuid| series.starts_with(uuid))
 }
 
-fn series(set: &GtidSet, is_kept: impl Fn(&str) -> bool) -> GtidSet {
+/// The part of a set of MySQL's GTIDs whose series are kept. A series is named by a server's UUID.
+fn keep_series(set: &GtidSet, is_kept: impl Fn(&str) -> bool) -> GtidSet {
     let mut set = set.clone();
     if let GtidSet::Mysql(series) = &mut set {
         series.retain(|name, _| is_kept(name));
@@ -174,21 +188,31 @@ fn hides_errant(own: &ReportedState, ours: &GtidSet, theirs: &GtidSet) -> bool {
     let (GtidSet::Mariadb(ours), GtidSet::Mariadb(theirs)) = (ours, theirs) else {
         return false;
     };
-    ours.iter().any(|(domain, servers)| {
-        let known = |server: &u32| theirs.get(domain)?.get(server).copied();
-        let shared = servers
-            .iter()
-            .filter_map(|(server, number)| Some(known(server)?.min(*number)))
-            .max();
-        let mut passed = servers
-            .iter()
-            .filter(|(_, number)| Some(**number) <= shared);
 
-        // A writer that was built from a backup does not list the servers that wrote before the
-        // backup.
-        passed.any(|(server, number)| match known(server) {
-            Some(last) => last < *number,
-            None => own.names.contains(&server.to_string()),
-        })
-    })
+    // For each domain, a set has the last sequence number of each server_id.
+    for (domain, last_numbers) in ours {
+        let last_on_writer = |server_id: &u32| theirs.get(domain)?.get(server_id).copied();
+
+        // The newest transaction of the domain that both servers have.
+        let shared = last_numbers
+            .iter()
+            .filter_map(|(server_id, number)| Some(last_on_writer(server_id)?.min(*number)));
+        let Some(newest_shared) = shared.max() else {
+            continue;
+        };
+
+        for (server_id, &number) in last_numbers {
+            let is_missing_on_writer = match last_on_writer(server_id) {
+                Some(last) => last < number,
+                // A writer that was built from a backup does not list the servers that wrote before
+                // the backup, so only this server's own transactions count.
+                None => own.names.contains(&server_id.to_string()),
+            };
+            if is_missing_on_writer && number <= newest_shared {
+                return true;
+            }
+        }
+    }
+
+    false
 }

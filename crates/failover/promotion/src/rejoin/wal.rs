@@ -4,7 +4,9 @@
 use pointsman_workflow::{LostCommits, RetryAdvice};
 
 use super::course::{STALLED_AFTER, STARTED_WITHIN, Turn};
-use super::{Comparison, Installation, Method, Next, Replacement, await_answer, method, next};
+use super::{
+    Comparison, Installation, Method, Next, Replacement, describe_silent_server, method, next,
+};
 use crate::loss::lsn;
 use crate::request::{Case, Request};
 use crate::snapshot::{Log, ServerId, Snapshot};
@@ -56,67 +58,74 @@ pub fn assess(
 ) -> Turn<Step> {
     let case = Case { snapshot, request };
     let name = case.name(id);
-    let replayed = |id| match snapshot.state(id).map(|state| &state.log) {
-        Some(Log::Wal { replayed, .. }) => *replayed,
-        _ => 0,
-    };
     let is_changed = done
         .iter()
         .any(|step| matches!(step, Step::Repoint | Step::Install(_)));
-    let upstream = snapshot
-        .state(id)
-        .and_then(|own| snapshot.upstream(own))
-        .map(|(upstream, _)| upstream);
+
+    // A server that seems to follow is still compared if the writer's commits need it as a direct
+    // standby, or if a rewind separates the two and this attempt has not repaired that.
+    let upstream = snapshot.state(id).and_then(|own| snapshot.upstream_id(own));
+    let needs_direct_connection = facts.is_awaited && upstream != Some(writer);
+    let has_diverged = !is_changed && request.op.have_diverged(id, writer);
     let next = match next(snapshot, id, writer, facts.installation) {
-        Next::CatchUp if facts.is_awaited && upstream != Some(writer) => Next::Compare,
-        Next::CatchUp if !is_changed && request.op.have_diverged(id, writer) => Next::Compare,
+        Next::CatchUp if needs_direct_connection || has_diverged => Next::Compare,
         next => next,
     };
+
     match next {
         Next::CatchUp => {
-            let progress = replayed(id);
-            let goal = *goal.get_or_insert(replayed(writer));
-            if progress >= goal || facts.is_delayed {
-                return Turn::Done;
-            }
-
-            let why = format!(
-                "{name} follows the writer, but has replayed only {} of {}",
-                lsn(progress),
-                lsn(goal)
-            );
-            Turn::Wait {
-                why,
-                progress,
-                limit: STALLED_AFTER,
-            }
+            let goal = *goal.get_or_insert(replayed(snapshot, writer));
+            wait_for_replay(case, id, goal, facts)
         }
         // PostgreSQL connects only once it has replayed the log that it has, which takes as long as
         // the delay.
         Next::Compare if is_changed && facts.is_delayed => Turn::Done,
-        Next::Compare if is_changed => {
-            let why = format!("{name} does not replicate from {}", case.name(writer));
-            Turn::Wait {
-                why,
-                progress: replayed(id),
-                limit: STALLED_AFTER,
-            }
-        }
-        Next::Compare => Turn::step(if facts.is_locked {
-            Step::Compare
-        } else {
-            Step::Lock
-        }),
+        Next::Compare if is_changed => Turn::Wait {
+            why: format!("{name} does not replicate from {}", case.name(writer)),
+            progress: replayed(snapshot, id),
+            limit: STALLED_AFTER,
+        },
+        Next::Compare if facts.is_locked => Turn::step(Step::Compare),
+        Next::Compare => Turn::step(Step::Lock),
         Next::Start | Next::StartDetached if done.contains(&Step::Start) => {
             Turn::wait(format!("{name} does not run although it was started"))
         }
         Next::Start => Turn::step(Step::Start),
         Next::StartDetached => Turn::Steps(vec![Step::Detach, Step::Start]),
         Next::AwaitAnswer | Next::Repoint | Next::Detach(_) | Next::Replace(_) => Turn::Wait {
-            why: await_answer(case, id),
+            why: describe_silent_server(case, id),
             progress: 0,
             limit: STARTED_WITHIN,
         },
+    }
+}
+
+/// Waits until a server that follows the writer has replayed up to `goal`. A server that delays its
+/// replay on purpose is done at once.
+fn wait_for_replay(case: Case<'_>, id: ServerId, goal: u64, facts: Facts) -> Turn<Step> {
+    let progress = replayed(case.snapshot, id);
+    if progress >= goal || facts.is_delayed {
+        return Turn::Done;
+    }
+
+    let why = format!(
+        "{} follows the writer, but has replayed only {} of {}",
+        case.name(id),
+        lsn(progress),
+        lsn(goal)
+    );
+    Turn::Wait {
+        why,
+        progress,
+        limit: STALLED_AFTER,
+    }
+}
+
+/// How far a server has replayed its log; 0 if it does not answer.
+fn replayed(snapshot: &Snapshot, id: ServerId) -> u64 {
+    match snapshot.state(id).map(|state| &state.log) {
+        Some(Log::Wal { replayed, .. }) => *replayed,
+        _ => 0,
     }
 }
 
@@ -152,12 +161,9 @@ pub fn after_comparison(
         }
     };
 
-    Ok(Turn::Steps(
-        [
-            &[Step::Check(method), Step::Stop],
-            &changes[..],
-            &[Step::Start],
-        ]
-        .concat(),
-    ))
+    // Every change is made while the server is stopped.
+    let mut steps = vec![Step::Check(method), Step::Stop];
+    steps.extend(changes);
+    steps.push(Step::Start);
+    Ok(Turn::Steps(steps))
 }
