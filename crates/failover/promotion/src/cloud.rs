@@ -29,7 +29,8 @@ impl RequestTerms {
         }
     }
 
-    /// Whether a new leader site that knows only `announced` would fence and count the same servers.
+    /// Whether a new leader site that knows only `announced` would fence and count the same
+    /// servers.
     fn is_covered_by(&self, announced: &Self) -> bool {
         self.unfenced == announced.unfenced
             && self.ahead == announced.ahead

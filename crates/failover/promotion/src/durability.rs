@@ -39,7 +39,8 @@ impl<'a> Case<'a> {
     }
 
     /// The servers that will connect to a new writer and are not connected yet, each with the name
-    /// under which it will connect. `old_writer_runs`: the server that they follow now keeps running.
+    /// under which it will connect. `old_writer_runs`: the server that they follow now keeps
+    /// running.
     pub(super) fn followers(
         self,
         writer @ (writer_id, _): Reachable<'a>,

@@ -215,7 +215,8 @@ fn ask_about_rivalries(case: Case<'_>, rivalries: &[Rivalry<'_>]) -> Result<(), 
         "accept"
     };
     let question = format!(
-        "Two servers {accept} writes, and no recorded promotion decides between them. {}. Fence {}?",
+        "Two servers {accept} writes, and no recorded promotion decides between them. \
+         {}. Fence {}?",
         losses.join(". "),
         case.op().region
     );
@@ -316,7 +317,8 @@ fn may_count_against(case: Case<'_>, primary: &ReportedState, server: &ReportedS
     }
 }
 
-/// The cut against which the commits that only this server has are counted; `None` if none is known.
+/// The cut against which the commits that only this server has are counted; `None` if none is
+/// known.
 pub(super) fn cut_to_count_against(
     case: Case<'_>,
     server: &ReportedState,

@@ -12,8 +12,8 @@
 //!
 //! Invariants: the crate performs no I/O and reads no clock, so equal inputs give equal verdicts. A
 //! promotion's plan that fences or stops a server ends with [`Step::Recheck`]. The caller then
-//! observes all servers again, and calls [`assess`] again with the steps that it has performed. Only
-//! the second plan promotes, so every rule is checked twice: before the fence, and immediately
+//! observes all servers again, and calls [`assess`] again with the steps that it has performed.
+//! Only the second plan promotes, so every rule is checked twice: before the fence, and immediately
 //! before the promotion. `plan_invariants.rs` asserts this for every plan.
 //!
 //! Start reading at `assess` in `promote.rs`. The code uses these terms:
@@ -27,7 +27,7 @@
 //! | execution | one run of a workflow; each of its stages takes one or more attempts |
 //! | obligation | a fence that a promotion could not set, and that the daemon keeps attempting |
 //! | hazard | a risk that an operator must accept |
-//! | provider | a Kubernetes operator such as CloudNativePG, which changes the roles of its servers |
+//! | provider | software such as CloudNativePG, which changes the roles of its servers |
 
 mod cloud;
 mod compare_histories;
@@ -194,7 +194,8 @@ pub fn promoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<Promoted> 
     let candidate @ (_, state) = case.candidate().ok()?;
     let Some(record) = case.promotion_by_this_execution(candidate) else {
         // The candidate may accept writes without this execution's record. That promotion lists no
-        // servers: only an attempt may decide which ones to fence, because it asks for the approvals.
+        // servers: only an attempt may decide which ones to fence, because it asks for the
+        // approvals.
         let is_unrecorded_promotion =
             request.act == Act::Observe && state.role == WriteRole::Writer;
         return is_unrecorded_promotion.then(Promoted::default);

@@ -278,7 +278,8 @@ struct Witnesses<'a> {
 }
 
 impl<'a> Witnesses<'a> {
-    /// Finds the reachable standbys that are on `timeline`, and have the candidate's last promotion.
+    /// Finds the reachable standbys that are on `timeline`, and have the candidate's last
+    /// promotion.
     fn of(case: Case<'a>, candidate: &ReportedState, timeline: u32) -> Self {
         let mut standbys = Vec::new();
         let mut messages = Vec::new();

@@ -226,7 +226,8 @@ fn assess_reader(case: Case<'_>) -> Result<Planned, Obstacle> {
     let mut own_primaries: Vec<Reachable<'_>> = case.snapshot.reachable().collect();
     own_primaries.retain(|(id, state)| case.is_in_requested_region(*id) && state.is_primary());
 
-    // 1. Does another region lead? A leader on an older timeline than a primary here does not count.
+    // 1. Does another region lead? A leader on an older timeline than a primary here does not
+    // count.
     let leader = leader_elsewhere(case).filter(|(_, leader)| {
         own_primaries
             .iter()

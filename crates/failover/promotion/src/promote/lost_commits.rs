@@ -84,7 +84,8 @@ pub(super) fn lost_with_source(
         return Ok(Some(Surplus::Unknown));
     }
 
-    // A candidate that is only behind catches up. It cannot if each has commits that the other lacks.
+    // A candidate that is only behind catches up. It cannot if each has commits that the other
+    // lacks.
     let have_forked = only_on_candidate != Surplus::None && only_on_source != Surplus::None;
     if have_forked {
         Ok(Some(only_on_source))

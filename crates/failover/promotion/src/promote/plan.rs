@@ -1,8 +1,8 @@
 //! The steps of a promotion that every rule has allowed.
 //!
 //! A promotion takes two plans. The first one fences or stops every other server that may be a
-//! writer, and ends with [`Step::Recheck`]. The rules then judge a new snapshot, and only the second
-//! plan promotes.
+//! writer, and ends with [`Step::Recheck`]. The rules then judge a new snapshot, and only the
+//! second plan promotes.
 
 use pointsman_workflow::{RetryAdvice, WriterHealth};
 
@@ -17,7 +17,8 @@ use crate::unreachable_writer::UnreachableRisks;
 use crate::verdict::{Admission, AttemptPlan, Commits, How, Obstacle, Planned, Step};
 use crate::{cloud, describe, fencing, unknown_outcome};
 
-/// Plans the next part of the promotion: the fences, a provider's demotion, or the promotion itself.
+/// Plans the next part of the promotion: the fences, a provider's demotion, or the promotion
+/// itself.
 pub(super) fn next_steps(
     lineup: &Lineup<'_>,
     unreachable: &UnreachableRisks<'_>,
@@ -73,7 +74,8 @@ pub(super) fn next_steps(
     }
 }
 
-/// The steps of the first plan. There are none if the candidate is the only possible writer already.
+/// The steps of the first plan. There are none if the candidate is the only possible writer
+/// already.
 fn steps_before_recheck(lineup: &Lineup<'_>, unreachable: &UnreachableRisks<'_>) -> Vec<Step> {
     let case = lineup.case;
     let (candidate_id, candidate) = lineup.candidate;

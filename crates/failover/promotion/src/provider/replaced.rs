@@ -42,7 +42,8 @@ pub(crate) fn add_provider_fence(
         return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
     }
 
-    // 3. The provider can fence a server that SQL cannot, so a failure of SQL does not end the plan.
+    // 3. The provider can fence a server that SQL cannot, so a failure of SQL does not end the
+    // plan.
     let mut plan = match by_sql {
         Ok(Planned::Go(plan) | Planned::Already(plan)) => plan,
         Err(Obstacle::Refuse(refusals)) => AttemptPlan {

@@ -128,7 +128,8 @@ fn find_matching_token<'a>(
             continue;
         };
 
-        // If this execution has fenced the writer, any other region's token is from an earlier move.
+        // If this execution has fenced the writer, any other region's token is from an earlier
+        // move.
         let is_other_region_fenced = candidate
             .recorded_fence()
             .is_some_and(|fence| fence.region != case.region(id));
