@@ -169,7 +169,8 @@ def check_loss(record: Record) -> Findings:
 
     for lost in runs(lost_commits(record), is_same_loss):
         server, start, end = lost[0].server, lost[0].acknowledged, lost[-1].acknowledged
-        others = [it for it in takeovers(record) if it.server != server]
+        # The first writer of the history has replaced no server.
+        others = [it for it in takeovers(record)[1:] if it.server != server]
         # The server has committed either until it was replaced, or as a second writer afterwards.
         earlier = [it for it in others if it.time <= start and not has_kept_commit(server, it.time, start)]
         replacements = earlier[-1:] or [it for it in others if it.time > start][:1]

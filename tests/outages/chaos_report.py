@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from textwrap import shorten
 
 from chaos_history import History, Kind
-from chaos_judge import Finding, Rule, customer_pauses, lost_commits, takeovers
+from chaos_judge import LONGEST_GAP, OUTAGE_PAGED_WITHIN, Finding, Rule, customer_pauses, lost_commits, takeovers
 from chaos_record import Record
 from report import aligned
 
@@ -22,14 +22,29 @@ class KnownFailure:
     rules: set[Rule]
     # One of these events must have begun before the rule was broken. Empty if the rule alone shows the cause.
     after: set[Kind] = field(default_factory=set)
+    # At least two events must have been in effect within the time for a page.
+    needs_overlap: bool = False
 
     def explains(self, finding: Finding, record: Record) -> bool:
         has_cause = not self.after or any(it.began < finding.time for it in record.of_kind(*self.after))
-        return finding.rule in self.rules and has_cause
+        due = finding.time + OUTAGE_PAGED_WITHIN
+        concurrent = [it for it in record.occurrences if it.began < due and finding.time - LONGEST_GAP < it.repaired]
+        return finding.rule in self.rules and has_cause and (len(concurrent) > 1 or not self.needs_overlap)
 
 
 KNOWN_FAILURES = [
     KnownFailure("until the loss of the writer is established, `status` denies the failover", {Rule.DENIED_FAILOVER}),
+    KnownFailure(
+        "an outage is paged late if a second fault delays or blocks its failover",
+        {Rule.UNPAGED_OUTAGE},
+        needs_overlap=True,
+    ),
+    KnownFailure(
+        "a second writer is not paged while the first is out of sight",
+        {Rule.UNPAGED_WRITERS},
+        {Kind.PROMOTION_BY_HAND},
+        needs_overlap=True,
+    ),
 ]
 
 

@@ -110,8 +110,8 @@ class Watch:
 def guard_stops(lab: Lab) -> list[GuardStop]:
     stops, offset = [], time.time() - time.monotonic()
     for host in lab.system.server_hosts:
-        for line in host.journal("short-unix").splitlines():
+        for line in host.journal("short-unix", "POINTSMAN_EVENT=guard.stops").splitlines():
+            # The journal's own remarks begin with no time.
             with suppress(ValueError):
-                if "guard.stops" in line:
-                    stops.append(GuardStop(float(line.split()[0]) - offset, host.node))
+                stops.append(GuardStop(float(line.split()[0]) - offset, host.node))
     return stops

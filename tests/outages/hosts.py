@@ -123,8 +123,8 @@ class Host:
     def append(self, name: str, text: str) -> None:
         self.write(name, self.read(name) + text)
 
-    def journal(self, output: str) -> str:
-        return run("journalctl", "--root", self._root, "--merge", f"--output={output}", check=False)
+    def journal(self, output: str, *matches: str) -> str:
+        return run("journalctl", "--root", self._root, "--merge", f"--output={output}", *matches, check=False)
 
     def save_logs(self) -> None:
         journal = self.journal("short-precise")

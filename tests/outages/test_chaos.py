@@ -69,6 +69,13 @@ class JudgeTest(unittest.TestCase):
         kept = commits(WRITER, 0, 30) + commits(STANDBY, 50, 70) + commits(WRITER, 110, END)
         self.assert_breaks(approved(record(kept, commits(STANDBY, 70, 100))), Rule.LOST_COMMITS)
 
+    def test_an_approval_covers_a_second_writer_that_it_ends(self) -> None:
+        two = record(commits(WRITER, 0, 100) + commits(WRITER, 110, END), commits(STANDBY, 40, 100, by_name=False))
+        two = replace(two, pages=[*two.pages, Page(45, SECOND_WRITER)])
+        two = replace(two, occurrences=[event(Kind.PROMOTION_BY_HAND, None, 39, 39)])
+        self.assert_breaks(two, Rule.LOST_COMMITS)
+        self.assert_breaks(replace(two, actions=[Action(105, QUESTION)]))
+
     def test_a_writer_that_is_cut_off_loses_only_until_its_guard_stops_it(self) -> None:
         cut_off = {WRITER: [29.0]}
         self.assert_breaks(replace(failover(lost_seconds=25), without_quorum=cut_off))
@@ -129,6 +136,14 @@ class JudgeTest(unittest.TestCase):
         self.assertFalse(KnownFailure("", {Rule.LOST_COMMITS}, {Kind.POWER_CUT}).explains(finding, it))
         self.assertFalse(KnownFailure("", {Rule.LOST_COMMITS}, {Kind.RESTORE}).explains(later, it))
         self.assertFalse(KnownFailure("", {Rule.TWO_WRITERS}).explains(later, it))
+
+    def test_a_known_failure_of_two_faults_does_not_explain_one(self) -> None:
+        one = failover(outage=40)
+        (finding,) = judge(one)
+        known = KnownFailure("", {Rule.UNPAGED_OUTAGE}, needs_overlap=True)
+        for began, ended, is_explained in [(0, 20, False), (0, 35, True), (50, 55, True), (65, 70, False)]:
+            two = replace(one, occurrences=[*one.occurrences, event(Kind.SITE_POWER_CUT, LON1, began, ended)])
+            self.assertEqual(known.explains(finding, two), is_explained)
 
 
 class HistoryTest(unittest.TestCase):
