@@ -316,6 +316,22 @@ impl Sites {
         })
     }
 
+    /// Whether a site that votes on a region sees it serving, and none of them sees it failing.
+    /// Those sites may be too few to agree on that.
+    pub fn do_all_votes_say_serving(
+        &self,
+        config: &Config,
+        scope: Option<ScopeId>,
+        region: RegionId,
+    ) -> bool {
+        let Some(reports) = self.current_reports() else {
+            return false;
+        };
+
+        let Sides { failing, serving } = Sides::of(config, scope, region, reports);
+        serving.voters(config, region).len() > 0 && failing.voters(config, region).len() == 0
+    }
+
     /// Since when a region has been failing, as the median of the sites that see it failing. The
     /// earliest time would be wrong if one site lost its path to the region long ago.
     pub fn failing_since(&self, config: &Config, region: RegionId) -> Option<Timestamp> {

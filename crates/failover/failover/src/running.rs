@@ -26,6 +26,8 @@ pub struct RunningFlip<'a> {
     pub agreed: Agreed<'a>,
     /// The trigger that started the execution.
     pub trigger: &'a Trigger,
+    /// Every site that votes sees the region serving, but those sites are too few to agree.
+    pub serves_for_too_few_sites: bool,
     /// A database of the scope has its writer outside the source region.
     pub has_writer_elsewhere: bool,
 }
@@ -82,11 +84,24 @@ pub fn decide_while_running(case: &RunningCase<'_>, now: Mono) -> RunningDecisio
         // The outage has ended, but a check that was added meanwhile keeps the region down. A new
         // failover would ask an operator first. This one must not end, because a flip starts only
         // one execution, and the region may fail again before the check is corrected.
-        if known.why.unproven && flip.trigger.leaves() && !case.failover.is_left_to_operator {
+        let may_suspend = flip.trigger.leaves() && !case.failover.is_left_to_operator;
+        if may_suspend && known.why.unproven {
             return RunningDecision::Suspend(format!(
                 "{region} now fails only a check that has never passed: {}. The failover \
                  continues if another check fails, and ends if you correct this one and reload",
                 known.why.description
+            ));
+        }
+
+        // The same applies if a site was lost during the failover. The trigger is reset only once
+        // enough sites agree on the recovery.
+        if may_suspend
+            && flip.serves_for_too_few_sites
+            && flip.trigger.turns.iter().all(|it| it.is_bad())
+        {
+            return RunningDecision::Suspend(format!(
+                "{region} serves again, but too few sites report to agree on that. The failover \
+                 ends when they do, and continues if a site sees {region} fail again"
             ));
         }
     }

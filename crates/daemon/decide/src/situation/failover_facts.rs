@@ -59,7 +59,11 @@ impl<'a> Situation<'a> {
         // Thousands of executions may wait while their region stays down, so that case returns
         // before the more costly steps.
         let known = agreed.known()?;
-        if !known.health.serves() && !known.why.unproven {
+        let serves_for_too_few_sites = !agreed.is_current()
+            && self
+                .sites
+                .is_some_and(|sites| sites.do_all_votes_say_serving(config, scope, region));
+        if !known.health.serves() && !known.why.unproven && !serves_for_too_few_sites {
             return None;
         }
 
@@ -72,6 +76,7 @@ impl<'a> Situation<'a> {
             region: config.regions.name(region),
             agreed,
             trigger,
+            serves_for_too_few_sites,
             has_writer_elsewhere: self.has_writer_elsewhere(plan),
         })
     }
