@@ -20,8 +20,8 @@ pub fn unknown(reason: impl Into<String>) -> Outcome {
 }
 
 /// The outcome of an attempt that does not continue after this verdict.
-pub fn ended_by(verdict: AttemptVerdict) -> Outcome {
-    match verdict {
+pub fn ended_by(verdict: impl Into<AttemptVerdict>) -> Outcome {
+    match verdict.into() {
         AttemptVerdict::Ask { question, hazards } => Outcome::Ask {
             question,
             hazards,

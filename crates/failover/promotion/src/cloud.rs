@@ -9,9 +9,7 @@ use serde::Deserialize as _;
 
 use super::request::{Case, Request};
 use super::snapshot::{Reachable, ReportedState, ServerId, Snapshot};
-use super::verdict::{
-    Admission, AttemptPlan, AttemptVerdict, Awaited, How, Obstacle, Planned, Step,
-};
+use super::verdict::{Admission, AttemptPlan, Awaited, How, Obstacle, Planned, Step};
 use crate::compare_histories::{compare_by_history, newest_primary};
 use crate::verdict::RequestTerms;
 
@@ -221,7 +219,7 @@ fn plan_admission(
 ///
 /// # Errors
 /// The steps with which an operator replaces a server. No provider can rewind one.
-pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(), AttemptVerdict> {
+pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(), Obstacle> {
     let case = Case { snapshot, request };
 
     let writer = newest_primary(snapshot).filter(|(id, state)| {
@@ -229,7 +227,7 @@ pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(),
     });
     let Some((writer_id, writer)) = writer else {
         let why = "no other region has the writer".to_owned();
-        return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+        return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
     };
 
     let follows_writer = |state: &ReportedState| {
@@ -238,7 +236,7 @@ pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(),
     for id in 0..snapshot.servers.len() {
         if case.is_in_requested_region(id) && !snapshot.state(id).is_some_and(follows_writer) {
             let why = describe_replacement(case, id, writer_id);
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
+            return Err(Obstacle::refuse(why, RetryAdvice::Never));
         }
     }
 

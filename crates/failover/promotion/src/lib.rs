@@ -98,13 +98,13 @@ pub use synchronous::Synchronous;
 pub use timelines::{Kinship, Timelines};
 pub use verdict::RequestTerms;
 pub use verdict::{
-    Admission, AttemptPlan, AttemptVerdict, Awaited, ChangeRefusal, Commits, How, Step,
+    Admission, AttemptPlan, AttemptVerdict, Awaited, ChangeRefusal, Commits, How, Obstacle, Step,
 };
 pub use writer_role::superseded_slots;
 
 use pointsman_workflow::{Act, DatabaseRole, Promoted, RetryAdvice};
 use request::Case;
-use verdict::{Obstacle, Planned};
+use verdict::Planned;
 
 /// Decides what an attempt does next.
 pub fn assess(snapshot: &Snapshot, request: &Request<'_>) -> AttemptVerdict {

@@ -8,7 +8,7 @@ use pointsman_workflow::RetryAdvice;
 
 use super::request::{Case, Request};
 use super::snapshot::{Log, ServerId, Snapshot};
-use super::verdict::AttemptVerdict;
+use super::verdict::Obstacle;
 
 /// The sizes of a page of the log, of its header, of the header of a file's first page, and of a
 /// record's header.
@@ -87,7 +87,7 @@ pub fn log_is_intact(
     request: &Request<'_>,
     (id, writer): (ServerId, ServerId),
     awaited: Option<NextRecord>,
-) -> Result<(), AttemptVerdict> {
+) -> Result<(), Obstacle> {
     let (Some(own), Some(state)) = (snapshot.state(id), snapshot.state(writer)) else {
         return Ok(());
     };
@@ -121,5 +121,5 @@ pub fn log_is_intact(
          may have commits that {writer} lacks, and a restart would destroy them: dump what you \
          need while {name} runs, then rebuild it by hand"
     );
-    Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff))
+    Err(Obstacle::refuse(why, RetryAdvice::Backoff))
 }

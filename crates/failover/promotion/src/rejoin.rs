@@ -18,7 +18,7 @@ use super::loss::Counted;
 use super::request::{Case, Request};
 use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot};
 use super::timelines::Kinship;
-use super::verdict::{AttemptVerdict, Obstacle};
+use super::verdict::Obstacle;
 use crate::compare_histories::{Surplus, compare_by_promotion, surplus};
 use crate::fencing;
 
@@ -108,7 +108,7 @@ pub fn source(
     snapshot: &Snapshot,
     request: &Request<'_>,
     id: ServerId,
-) -> Result<ServerId, AttemptVerdict> {
+) -> Result<ServerId, Obstacle> {
     let (writer, _) = undisputed_writer(Case { snapshot, request }, id)?;
     Ok(writer)
 }
@@ -293,13 +293,13 @@ pub fn method(
     (id, writer): (ServerId, ServerId),
     comparison: Comparison,
     policy: LostCommits,
-) -> Result<Next, AttemptVerdict> {
+) -> Result<Next, Obstacle> {
     let case = Case { snapshot, request };
     let (Some(own), Some(writer_state)) = (snapshot.state(id), snapshot.state(writer)) else {
         return Ok(Next::AwaitAnswer);
     };
     if case.op().have_diverged(id, writer) {
-        return Ok(after_rewind(case, (id, own), writer, comparison, policy)?);
+        return after_rewind(case, (id, own), writer, comparison, policy);
     }
 
     // 1. A standby whose log is a part of the writer's history only needs a new source.

@@ -10,7 +10,7 @@ use pointsman_workflow::{Hazard, LostCommits, RetryAdvice};
 use super::rejoin::{STALLED_AFTER, Turn, undisputed_writer};
 use super::request::{Case, Request};
 use super::snapshot::{Log, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
-use super::verdict::{AttemptVerdict, Obstacle};
+use super::verdict::Obstacle;
 use crate::compare_histories::{Surplus, surplus};
 
 /// How long a server may take to receive and load a copy. Redis itself ends a transfer that stalls.
@@ -75,7 +75,7 @@ pub fn assess(
     request: &Request<'_>,
     (known, policy): (Known<'_>, LostCommits),
     (done, goal): (&[Step], &mut Option<u64>),
-) -> Result<(ServerId, Turn<Step>), AttemptVerdict> {
+) -> Result<(ServerId, Turn<Step>), Obstacle> {
     let case = Case { snapshot, request };
     let (writer, next) = next(snapshot, request, known, policy)?;
 
@@ -197,7 +197,7 @@ pub fn next(
     request: &Request<'_>,
     known: Known<'_>,
     policy: LostCommits,
-) -> Result<(ServerId, Next), AttemptVerdict> {
+) -> Result<(ServerId, Next), Obstacle> {
     let case = Case { snapshot, request };
     let targets = targets(snapshot, request);
     let writer @ (writer_id, _) = writer_to_follow(case, &targets)?;

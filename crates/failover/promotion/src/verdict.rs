@@ -49,19 +49,26 @@ pub(crate) enum Planned {
 /// Why a rule does not let an attempt continue: it refuses, waits or asks. A rule returns this as
 /// its error, so it cannot skip the later rules by returning a plan. The variants are those of
 /// [`AttemptVerdict`].
-#[derive(Debug)]
-pub(crate) enum Obstacle {
+#[derive(Clone, PartialEq, Debug)]
+pub enum Obstacle {
+    /// The change cannot succeed, for each of these reasons.
     Refuse(Vec<ChangeRefusal>),
     /// A refusal because the server that the call is about does not answer.
     Unreachable(String),
     /// A refusal because a newer attempt has acted.
     Stale(String),
+    /// Observe again shortly.
     Wait {
+        /// What is awaited.
         awaited: Awaited,
+        /// The reason, for operators.
         why: String,
     },
+    /// An operator must accept these hazards.
     Ask {
+        /// The question, with all known facts.
         question: String,
+        /// Every hazard of the change.
         hazards: Vec<Hazard>,
     },
 }
@@ -281,13 +288,6 @@ pub struct AttemptPlan {
     pub loss: Option<KnownLoss>,
     /// Sentences for the report.
     pub remarks: Vec<String>,
-}
-
-impl AttemptVerdict {
-    /// A refusal with one reason.
-    pub(super) fn refuse(what: String, retry: RetryAdvice) -> Self {
-        Obstacle::refuse(what, retry).into()
-    }
 }
 
 impl std::fmt::Display for ChangeRefusal {

@@ -8,7 +8,7 @@ use crate::fencing;
 use crate::provider_declaration::ProviderChange;
 use crate::request::{Case, Request};
 use crate::snapshot::{ReportedState, ServerId, Snapshot};
-use crate::verdict::{AttemptPlan, AttemptVerdict, Obstacle, Planned, Step};
+use crate::verdict::{AttemptPlan, Obstacle, Planned, Step};
 
 /// Adds the provider's fence to `by_sql`, the result of the SQL rules for a `reader` stage or an
 /// obligation. A replaced server counts as fenced only once it is declared as a replica and answers
@@ -154,12 +154,12 @@ pub fn rejoin(
     snapshot: &Snapshot,
     request: &Request<'_>,
     id: ServerId,
-) -> Result<Rejoin, AttemptVerdict> {
+) -> Result<Rejoin, Obstacle> {
     let case = Case { snapshot, request };
     let name = case.name(id);
     let refusal = |server: ServerId, why: &str| {
         let why = format!("{}: {why}", case.name(server));
-        AttemptVerdict::refuse(why, RetryAdvice::Backoff)
+        Obstacle::refuse(why, RetryAdvice::Backoff)
     };
 
     // 1. Is there a writer to follow, and does the provider accept changes in both regions?

@@ -11,7 +11,7 @@ use super::{Method, Next, Replacement, ask_before_discarding};
 use crate::loss::Counted;
 use crate::request::{Case, Request};
 use crate::snapshot::{Log, ReportedState, ServerId, Snapshot};
-use crate::verdict::AttemptVerdict;
+use crate::verdict::Obstacle;
 
 /// The result of this attempt's repoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +52,7 @@ pub fn next(
     (id, writer): (ServerId, ServerId),
     replication: Replication,
     policy: LostCommits,
-) -> Result<Next, AttemptVerdict> {
+) -> Result<Next, Obstacle> {
     let case = Case { snapshot, request };
     let (Some(own), Some(state)) = (snapshot.state(id), snapshot.state(writer)) else {
         return Ok(Next::AwaitAnswer);
@@ -65,7 +65,7 @@ pub fn next(
             case.name(id),
             case.name(writer)
         );
-        return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
+        return Err(Obstacle::refuse(why, RetryAdvice::Never));
     };
 
     // A server without transactions of its own keeps its data, unless a repoint has failed or

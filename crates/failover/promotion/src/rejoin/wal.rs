@@ -10,7 +10,7 @@ use super::{
 use crate::loss::lsn;
 use crate::request::{Case, Request};
 use crate::snapshot::{Log, ServerId, Snapshot};
-use crate::verdict::AttemptVerdict;
+use crate::verdict::Obstacle;
 
 /// One action on the server of the agent's host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -139,7 +139,7 @@ pub fn after_comparison(
     (id, writer): (ServerId, ServerId),
     (comparison, policy): (Comparison, LostCommits),
     done: &[Step],
-) -> Result<Turn<Step>, AttemptVerdict> {
+) -> Result<Turn<Step>, Obstacle> {
     let name = Case { snapshot, request }.name(id);
     let (method, changes) = match method(snapshot, request, (id, writer), comparison, policy)? {
         Next::Repoint => (None, vec![Step::Repoint]),
@@ -147,7 +147,7 @@ pub fn after_comparison(
             let why = format!(
                 "{name} still has a source: remove `primary_conninfo` from its command line"
             );
-            return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
+            return Err(Obstacle::refuse(why, RetryAdvice::Backoff));
         }
         Next::Detach(plan) => (Some(plan.method), vec![Step::Detach]),
         Next::Replace(plan) => (

@@ -28,7 +28,7 @@ fn step(
     known: Known<'_>,
     approval: Approval<'_>,
     policy: LostCommits,
-) -> Result<Next, AttemptVerdict> {
+) -> Result<Next, Obstacle> {
     let op = op("bbca");
     let [first, second, third] = servers;
     let servers = snapshot([first, second, third, promoted(WriteRole::Writer, "a", 5)].map(Some));
@@ -94,7 +94,7 @@ fn data_is_discarded_only_if_it_is_frozen_approved_and_saved_as_it_is_now() {
             expected,
         ) {
             (Ok(next), Some(change)) => assert_eq!(next, Next::Change(0, change), "{case}"),
-            (Err(AttemptVerdict::Ask { hazards, .. }), None) => assert_eq!(hazards, approved),
+            (Err(Obstacle::Ask { hazards, .. }), None) => assert_eq!(hazards, approved),
             unexpected => panic!("{case}: {unexpected:?}"),
         }
     }
@@ -121,10 +121,7 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
         Ok(Next::Change(0, Change::SetAside))
     );
     assert_eq!(of("old:130", "old:90"), Ok(Next::Change(1, Change::Detach)));
-    assert!(matches!(
-        of("old:90", "old:130"),
-        Err(AttemptVerdict::Refuse(_))
-    ));
+    assert!(matches!(of("old:90", "old:130"), Err(Obstacle::Refuse(_))));
 
     // The third server replicates through the second one.
     let servers = [
@@ -139,7 +136,7 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
     };
     assert!(matches!(
         step(servers, known, Approval::None, LostCommits::Save),
-        Err(AttemptVerdict::Refuse(_))
+        Err(Obstacle::Refuse(_))
     ));
 }
 

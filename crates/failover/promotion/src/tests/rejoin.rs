@@ -68,7 +68,7 @@ fn only_the_undisputed_writer_is_followed_and_no_writer_is_touched() {
         (&later, [None, Some(writer(5)), None]),
     ] {
         assert!(
-            matches!(of(op, servers.clone()), Err(AttemptVerdict::Refuse(_))),
+            matches!(of(op, servers.clone()), Err(Obstacle::Refuse(_))),
             "{servers:?}"
         );
     }
@@ -251,7 +251,7 @@ fn data_is_replaced_only_if_it_is_frozen_and_its_commits_are_saved_and_approved(
                     && (plan.method == Method::Rewind)
                         == (is_forked && end >= FORK && comparison.can_rewind)
             }
-            Err(AttemptVerdict::Ask { .. }) => !may_proceed,
+            Err(Obstacle::Ask { .. }) => !may_proceed,
             _ => false,
         };
 

@@ -182,7 +182,7 @@ fn data_is_replaced_only_if_it_is_detached_saved_and_approved() {
         ("0-1-4", approval),
     ] {
         assert!(
-            matches!(of(own, true, approval), Err(AttemptVerdict::Ask { .. })),
+            matches!(of(own, true, approval), Err(Obstacle::Ask { .. })),
             "{own}"
         );
     }

@@ -7,7 +7,7 @@ use pointsman_promotion::rejoin::wal::{self, Facts, Step};
 use pointsman_promotion::rejoin::{
     self, Action, Comparison, Course, Installation, STALLED_AFTER, Turn,
 };
-use pointsman_promotion::{AttemptVerdict, ReportedState, Request, Server, Snapshot, resync};
+use pointsman_promotion::{Obstacle, ReportedState, Request, Server, Snapshot, resync};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, LostCommits};
 
 use super::lineage::lineage;
@@ -223,12 +223,12 @@ impl Run {
 
         self.snapshot = Snapshot::new(cluster.all().map(observe).collect(), wall(cluster.now));
         rejoin::source(&self.snapshot, &self.request(), self.at)
-            .map_err(|verdict| self.ended_by(world, verdict))
+            .map_err(|obstacle| self.ended_by(world, obstacle))
     }
 
-    pub fn ended_by(&self, world: &mut World, verdict: AttemptVerdict) -> Ended {
-        trace!(world, "rejoin of s{}: {verdict:?}", self.at);
-        let AttemptVerdict::Ask { hazards, .. } = verdict else {
+    pub fn ended_by(&self, world: &mut World, obstacle: Obstacle) -> Ended {
+        trace!(world, "rejoin of s{}: {obstacle:?}", self.at);
+        let Obstacle::Ask { hazards, .. } = obstacle else {
             world.reach("rejoin: refused");
             return Ended::Refused;
         };
@@ -379,7 +379,7 @@ impl Run {
             done,
         );
         trace!(world, "rejoin of s{}: {comparison:?}: {turn:?}", self.at);
-        turn.map_err(|verdict| self.ended_by(world, verdict))
+        turn.map_err(|obstacle| self.ended_by(world, obstacle))
     }
 
     fn recheck(&mut self, world: &mut World) -> Result<(), Ended> {
