@@ -28,6 +28,8 @@ pub struct RunningFlip<'a> {
     pub trigger: &'a Trigger,
     /// Every site that votes sees the region serving, but those sites are too few to agree.
     pub serves_for_too_few_sites: bool,
+    /// Every database that the failover moves accepts writes in the source region.
+    pub do_writers_work: bool,
     /// A database of the scope has its writer outside the source region.
     pub has_writer_elsewhere: bool,
 }
@@ -81,10 +83,14 @@ pub fn decide_while_running(case: &RunningCase<'_>, now: Mono) -> RunningDecisio
             ));
         }
 
-        // The outage has ended, but a check that was added meanwhile keeps the region down. A new
-        // failover would ask an operator first. This one must not end, because a flip starts only
-        // one execution, and the region may fail again before the check is corrected.
-        let may_suspend = flip.trigger.leaves() && !case.failover.is_left_to_operator;
+        // A check that was changed during the outage can never pass while the outage lasts. So a
+        // failover is suspended only if its databases have their writers back.
+        let may_suspend =
+            flip.do_writers_work && flip.trigger.leaves() && !case.failover.is_left_to_operator;
+
+        // Only a check that may be mistyped keeps the region down. A new failover would ask an
+        // operator first. This one must not end, because a flip starts only one execution, and the
+        // region may fail again before the check is corrected.
         if may_suspend && known.why.unproven {
             return RunningDecision::Suspend(format!(
                 "{region} now fails only a check that has never passed: {}. The failover \

@@ -283,7 +283,7 @@ fn a_page_offers_a_way_out_after_a_fence_that_is_not_replayed() {
 /// The outage ends while a failover runs that has not changed anything yet.
 mod returning_writer {
     use pointsman_testbed::installation::{
-        Conditions, EU, Fault, Installation, Layout, Moment, NYC, Partition, US,
+        Conditions, Direction, EU, Fault, Installation, Layout, Moment, NYC, Partition, US,
     };
 
     use super::*;
@@ -325,41 +325,61 @@ mod returning_writer {
         }
     }
 
-    /// The leader is cut off at every moment around its bar, and the writer is reachable again from
-    /// then on. TCP delivers the bar when the cut ends, long after the next leader has decided.
-    #[test]
-    fn a_bar_that_arrives_late_does_not_stop_it() {
+    /// From this long after the attempt turns to its bar, the writer is reachable again, and the
+    /// leader's requests do not reach etcd. Returns whether the bar was in time.
+    fn is_barred_despite_cut_after(delay: Duration) -> bool {
         let hidden = Fault::cut(Partition::HostFromObservers(EU));
-        let mut promotions = Vec::new();
+        let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
+        it.begin(hidden);
+        it.begin(Fault::ApplicationFails(EU));
 
-        for step in 0..LATE_BAR_STEPS {
-            let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
-            it.begin(hidden);
-            it.begin(Fault::ApplicationFails(EU));
-            it.at_moment(Moment::BeforeBar, move |it| {
-                it.after(LATE_BAR_STEP * step, move |it| {
-                    let leader = it.leader().expect("a site performs the attempt");
-                    it.repair();
-                    it.begin(Fault::cut(Partition::Site(leader)));
-                });
+        it.at_moment(Moment::BeforeBar, move |it| {
+            it.after(delay, |it| {
+                let leader = it.leader().expect("a site performs the attempt");
+                it.repair();
+                it.begin(Fault::Cut(
+                    Partition::SiteFromEtcd(leader),
+                    Direction::Outbound,
+                ));
             });
-            it.within(100, |it| !it.has(hidden));
-
-            it.pass(45);
-            it.repair();
-            it.pass(10);
-
-            promotions.push(it.promotions());
-            if it.promotions() == 0 {
-                assert_writer_stays(&mut it);
-            }
+        });
+        it.within(100, |it| !it.has(hidden));
+        it.pass(25);
+        if it.has_guard_key(EU, "barred") {
+            return true;
         }
 
-        let has_passed_bar = promotions.contains(&0) && promotions.contains(&1);
-        assert!(has_passed_bar, "{promotions:?}");
+        it.repair();
+        assert_writer_stays(&mut it);
+        false
     }
-    const LATE_BAR_STEPS: u32 = 8;
-    const LATE_BAR_STEP: Duration = Duration::from_millis(300);
+
+    /// The search ends at a cut that holds back the bar itself. TCP delivers that bar when the cut
+    /// ends, after the next leader has given way.
+    #[test]
+    fn a_bar_that_arrives_late_does_not_stop_it() {
+        let longest = Duration::from_secs(4);
+        let mut too_early = Duration::ZERO;
+        let mut too_late = longest;
+
+        while too_late - too_early > Duration::from_millis(10) {
+            let delay = (too_early + too_late) / 2;
+            if is_barred_despite_cut_after(delay) {
+                too_late = delay;
+            } else {
+                too_early = delay;
+            }
+        }
+        assert!(!too_early.is_zero() && too_late < longest);
+    }
+
+    #[test]
+    fn a_check_that_is_changed_while_it_is_down_does_not_delay_the_failover() {
+        let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
+        it.begin(Fault::RegionPowerCut(EU));
+        it.at_moment(Moment::PromotionBegins, |it| it.begin(Fault::Mistyped(EU)));
+        it.within(60, |it| it.can_commit(US));
+    }
 
     /// The writer returns before the promotion, and a mistyped check keeps its region down.
     fn suspended() -> Installation {

@@ -77,8 +77,20 @@ impl<'a> Situation<'a> {
             agreed,
             trigger,
             serves_for_too_few_sites,
+            do_writers_work: self.do_writers_work_in_source(plan),
             has_writer_elsewhere: self.has_writer_elsewhere(plan),
         })
+    }
+
+    /// Whether this site sees every database of a plan accept writes in the plan's source region.
+    fn do_writers_work_in_source(&self, plan: &Plan) -> bool {
+        let role_in_source = |cluster: &str| {
+            let nodes = &self.databases.get(cluster)?.regions()?.nodes;
+            Some(nodes.get(&plan.deactivate)?.role)
+        };
+
+        let mut clusters = plan.clusters();
+        clusters.all(|cluster| role_in_source(cluster) == Some(NodeRole::Writer))
     }
 
     /// Whether a database that the plan moves, or that its services use, has its writer outside the

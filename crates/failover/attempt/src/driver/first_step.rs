@@ -3,7 +3,7 @@
 //! The daemon decides whether a failover stops; see `pointsman_failover::decide_while_running`. The
 //! attempt only makes sure that stopping leaves nothing behind.
 
-use pointsman_promotion::{self as promotion, ServerId, WriteRole};
+use pointsman_promotion::{self as promotion, Notes, ServerId, WriteRole};
 use pointsman_workflow::{Act, Effect, Outcome, RetryAdvice};
 
 use super::observe::Absent;
@@ -11,7 +11,7 @@ use super::{Attempt, SETTLES_WITHIN};
 use crate::guards::ClusterGuards;
 use crate::outcome::{CallResult, not_applied};
 use crate::platform::{Depth, Platform};
-use crate::server::ServerSession;
+use crate::server::{ServerSession, WriterEntry};
 
 /// Whether the earlier attempts of a stage have changed something that no server shows yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,6 +79,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         self.earlier_changes == EarlierChanges::Unconfirmed
             && self.order_to_yield().is_some()
             && self.untouched_writer().is_some()
+            && !self.is_superseded()
     }
 
     /// The only writer, if the last snapshot shows no trace of a fence or a promotion.
@@ -143,12 +144,23 @@ impl<S: ServerSession> Attempt<'_, S> {
         self.observe(Depth::Defects, Absent::Skip).await?;
 
         let has_held_locks = servers.iter().all(|id| self.survey.is_locked(*id));
-        if has_held_locks && self.untouched_writer() == Some(writer) {
-            if self.promotes() {
-                self.resume_replication(task).await?;
-            }
-            self.earlier_changes = EarlierChanges::None;
+        if !has_held_locks || self.untouched_writer() != Some(writer) {
+            return Ok(());
         }
+
+        // 4. A frozen attempt may wake up after the locks are released, and fence the writer. The
+        // writer refuses that once its record has this attempt's token.
+        let entry = WriterEntry {
+            number: None,
+            owed: None,
+            notes: Notes::default(),
+        };
+        self.survey.session(writer)?.admit(task, &entry).await?;
+
+        if self.promotes() {
+            self.resume_replication(task).await?;
+        }
+        self.earlier_changes = EarlierChanges::None;
         Ok(())
     }
 

@@ -61,7 +61,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         // An obligation's check can run in parallel with a promotion, and must not interrupt it.
         let is_check_of_stage = task.call.act == Act::Observe && task.op.owed.is_none();
         let has_other_sites = task.agents.guard_store().is_some();
-        if !is_check_of_stage || !has_other_sites {
+        if !is_check_of_stage || !has_other_sites || self.is_superseded() {
             return;
         }
 
@@ -106,14 +106,17 @@ impl<S: ServerSession> Attempt<'_, S> {
 
     /// The server to promote, if the attempt has yet to lock it.
     fn unlocked_candidate(&self) -> Option<ServerId> {
-        let snapshot = self.survey.snapshot();
-        let request = self.request();
-
-        // Taking a lock ends the session of its holder, which must not be a newer attempt.
-        if !self.promotes() || promotion::superseded(snapshot, &request).is_some() {
+        if !self.promotes() || self.is_superseded() {
             return None;
         }
 
-        promotion::candidate(snapshot, &request).filter(|id| !self.survey.is_locked(*id))
+        let candidate = promotion::candidate(self.survey.snapshot(), &self.request());
+        candidate.filter(|id| !self.survey.is_locked(*id))
+    }
+
+    /// Whether a server has recorded a newer token. The attempt must then take no lock, because that
+    /// could end the session of the newer attempt.
+    pub(super) fn is_superseded(&self) -> bool {
+        promotion::superseded(self.survey.snapshot(), &self.request()).is_some()
     }
 }

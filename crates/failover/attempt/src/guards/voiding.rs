@@ -23,7 +23,7 @@ impl<P: Platform> ClusterGuards<'_, P> {
             )
         };
 
-        // Without guards, no attempt writes a bar.
+        // Without guards, no attempt writes a bar to etcd.
         if !self.exist().await.map_err(failed)? {
             return Ok(true);
         }

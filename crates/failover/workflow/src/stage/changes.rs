@@ -47,9 +47,14 @@ impl Stage {
 
     /// Whether another attempt follows that could prove the earlier ones ineffective.
     fn can_rule_out_changes(&self) -> bool {
-        // Patroni or a provider may carry out a request at any later time. A remote agent may be of
-        // an earlier release, which would yield without a proof.
-        let has_provable_op = matches!(&self.plan.op, Op::Database(op) if !op.is_managed());
+        // A remote agent may be of an earlier release, which would yield without a proof.
+        let Op::Database(op) = &self.plan.op else {
+            return false;
+        };
+
+        // Patroni or a provider may carry out a request at any later time. Sentinels may have been
+        // stopped, which no server shows.
+        let has_provable_op = !op.is_managed() && op.sentinels().is_none();
 
         let has_next_attempt = matches!(
             self.phase,
