@@ -72,7 +72,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         let servers = op.nodes.iter().filter(|node| node.region == region).count();
         let is_every_server_guarded =
             stored.guards.len() >= servers && !op.context.unguarded_regions.contains(region);
-        let lease = if is_every_server_guarded {
+        let lease_length = if is_every_server_guarded {
             Some(stored.longest())
         } else {
             None
@@ -83,7 +83,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             does_application_work && self.reports_working_primary(&stored).await;
 
         RegionGuards {
-            lease,
+            lease_length,
             would_stop_writer: stored.lacks_lease(false),
             has_working_writer,
         }

@@ -12,9 +12,12 @@ use crate::platform::{AttemptProgress, CallDeadline, Platform, Task};
 /// Time limit of a description. A move continues without an agent that misses it.
 const DESCRIBE_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The agents that have described their servers; `None` until they are needed.
+/// The agents on the hosts of a database's servers.
 #[derive(Default)]
-pub(super) struct Hosts(Option<Vec<(PlannedRejoin, Description)>>);
+pub(super) struct Hosts {
+    /// What each agent has said about its server; `None` until the agents are needed.
+    descriptions: Option<Vec<(PlannedRejoin, Description)>>,
+}
 
 async fn ask<P: Platform>(
     task: Task<'_, P>,
@@ -52,27 +55,40 @@ async fn describe<P: Platform>(
     join_all(descriptions).await.into_iter().flatten().collect()
 }
 
-impl Hosts {
-    /// Adds to the profiles what the agents can do.
-    pub async fn complete<P: Platform>(&mut self, task: Task<'_, P>, snapshot: &mut Snapshot) {
-        let Task { op, call, .. } = task;
+/// An ordinary failover must not wait for any agent. The agents matter only to a planned move, and
+/// to a server that lacks its synchronous standbys.
+fn are_agents_needed<P: Platform>(task: Task<'_, P>, snapshot: &Snapshot) -> bool {
+    // The check after an interrupted attempt plans no move. A readiness test has no stage.
+    let is_check_of_stage = task.call.act == Act::Observe && !task.call.stage.is_empty();
+    if is_check_of_stage {
+        return false;
+    }
 
-        // An ordinary failover must not wait for any agent. The agents matter only to a planned
-        // move, and to a server that lacks its synchronous standbys.
-        let do_all_answer = snapshot.absent().next().is_none();
-        let is_needed = snapshot.reachable().any(|(_, state)| {
-            let is_planned_move = state.is_primary() && do_all_answer;
-            let synchronous = state.profile.synchronous.as_ref();
-            is_planned_move || synchronous.is_some_and(|standbys| !standbys.is_met())
-        });
-        let is_check_of_stage = call.act == Act::Observe && !call.stage.is_empty();
-        if self.0.is_none() && is_needed && !is_check_of_stage {
+    let do_all_answer = snapshot.absent().next().is_none();
+    snapshot.reachable().any(|(_, state)| {
+        let is_planned_move = state.is_primary() && do_all_answer;
+        let synchronous = state.profile.synchronous.as_ref();
+        is_planned_move || synchronous.is_some_and(|standbys| !standbys.is_met())
+    })
+}
+
+impl Hosts {
+    /// Adds to each server of a snapshot what the agent on its host can do: shut it down cleanly, and
+    /// rejoin it as a standby of a certain name. The agents are asked once, and only if that matters.
+    pub async fn add_agent_abilities<P: Platform>(
+        &mut self,
+        task: Task<'_, P>,
+        snapshot: &mut Snapshot,
+    ) {
+        let op = task.op;
+
+        if self.descriptions.is_none() && are_agents_needed(task, snapshot) {
             let answers = |region: &str| {
                 snapshot
                     .reachable()
                     .any(|(id, _)| op.nodes[id].region == region)
             };
-            self.0 = Some(describe(task, answers).await);
+            self.descriptions = Some(describe(task, answers).await);
         }
 
         for (node, server) in op.nodes.iter().zip(&mut snapshot.servers) {
@@ -80,7 +96,7 @@ impl Hosts {
                 continue;
             };
 
-            for (rejoin, description) in self.0.iter().flatten() {
+            for (rejoin, description) in self.descriptions.iter().flatten() {
                 let Some(name) = &description.standby_name else {
                     continue;
                 };
@@ -105,7 +121,7 @@ impl Hosts {
         until: CallDeadline<P>,
     ) -> Result<HostAnswer, HostFailure> {
         let address = &task.op.nodes[id].target.address;
-        let mut agents = self.0.iter().flatten();
+        let mut agents = self.descriptions.iter().flatten();
 
         match agents.find(|(_, description)| description.server == *address) {
             Some((rejoin, _)) => ask(task, &rejoin.agent, request, until).await,
@@ -154,7 +170,7 @@ impl Hosts {
         });
 
         // Otherwise the agents are asked again when they are needed.
-        self.0 = if has_retired { Some(described) } else { None };
+        self.descriptions = if has_retired { Some(described) } else { None };
         has_retired
     }
 
@@ -172,7 +188,7 @@ impl Hosts {
         }
 
         // The descriptions are those of a server that was shut down.
-        self.0 = None;
+        self.descriptions = None;
         Ok(())
     }
 }

@@ -116,7 +116,7 @@ impl<'a, S: ServerSession> Survey<'a, S> {
             .filter(|(_, slot)| is_primary(slot));
         join_all(primaries.map(|(id, slot)| slot.read_state(task, id))).await;
         self.publish();
-        self.ask_others(depth).await;
+        self.add_facts_of_other_systems(depth).await;
         task.agents.note(AttemptProgress::Observed(&self.snapshot));
     }
 
@@ -248,8 +248,9 @@ impl<'a, S: ServerSession> Survey<'a, S> {
         }
     }
 
-    /// Adds what Patroni, the guards and the agents on the servers' hosts know.
-    async fn ask_others(&mut self, depth: Depth) {
+    /// Adds to the snapshot what Patroni, a provider, the agents on the servers' hosts, a cloud
+    /// service and the guards know.
+    async fn add_facts_of_other_systems(&mut self, depth: Depth) {
         let task = self.task;
         if depth == Depth::State {
             return;
@@ -257,11 +258,18 @@ impl<'a, S: ServerSession> Survey<'a, S> {
 
         S::Platform::add_patroni(task, &mut self.snapshot, depth).await;
         self.snapshot.declarations = S::Platform::declarations(task, &self.snapshot).await;
-        self.hosts.complete(task, &mut self.snapshot).await;
+        self.hosts
+            .add_agent_abilities(task, &mut self.snapshot)
+            .await;
         if depth == Depth::Notes {
             test_replicas(task, &mut self.snapshot).await;
         }
+        self.add_guards_of_absent_servers().await;
+    }
 
+    /// Notes for each absent server whether a guard can stop it, and whether it still serves clients.
+    async fn add_guards_of_absent_servers(&mut self) {
+        let task = self.task;
         let Snapshot {
             servers,
             leaderless,
@@ -282,7 +290,7 @@ impl<'a, S: ServerSession> Survey<'a, S> {
             let guards = ClusterGuards::new(task.agents, &task.op.cluster);
             let guards = guards.of_region(task.op, region).await;
 
-            absence.guarded = guards.lease.is_some();
+            absence.guarded = guards.lease_length.is_some();
             absence.serves_clients = absence.down && guards.has_working_writer;
         }
     }

@@ -170,23 +170,24 @@ impl Counted {
         }
     }
 
-    /// What a Redis server has beyond `cut`. Redis does not count its writes, so only "nothing" is
+    /// Counts the bytes that a Redis server has and `cut` lacks; `cut` is where the new writer took
+    /// over. Redis does not count its writes, so only "nothing" is
     /// exact.
     pub fn by_offsets(own: &Offsets, is_primary: bool, cut: &Offsets) -> Self {
-        let beyond_cut = cut.lacks(own);
+        let bytes_missing_from_cut = cut.lacks(own);
 
         // A primary that restarted from an older snapshot has lost writes itself, which may be
         // missing everywhere.
-        let reaches_cut = cut
+        let has_all_of_cut = cut
             .streams()
             .any(|end| end.id == own.current.id && end.offset <= own.current.offset);
-        let may_have_lost_writes = is_primary && !reaches_cut;
+        let may_have_lost_writes = is_primary && !has_all_of_cut;
 
         // "0 bytes" would read as no loss, so report no amount instead.
-        let bytes = if beyond_cut == Some(0) && may_have_lost_writes {
+        let bytes = if bytes_missing_from_cut == Some(0) && may_have_lost_writes {
             None
         } else {
-            beyond_cut
+            bytes_missing_from_cut
         };
         Self {
             transactions: 0,

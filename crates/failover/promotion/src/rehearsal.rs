@@ -14,8 +14,8 @@ use crate::compare_histories::{Surplus, newest_primary, surplus};
 /// The guards of a database in one region.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RegionGuards {
-    /// Their longest lease; `None` unless every server has a guard.
-    pub lease: Option<Duration>,
+    /// The length of their longest lease, held or not; `None` unless every server has a guard.
+    pub lease_length: Option<Duration>,
     /// They have no lease, and would stop a new writer.
     pub would_stop_writer: bool,
     /// One of them reports a primary that serves, and the region's application works.
@@ -40,7 +40,7 @@ pub fn takeovers(
         let mut after = snapshot_after_loss(snapshot, op, &scenario);
         for (server, node) in after.servers.iter_mut().zip(&op.nodes) {
             if let Server::Absent(absence) = server {
-                absence.guarded = guards_in(&node.region).lease.is_some();
+                absence.guarded = guards_in(&node.region).lease_length.is_some();
             }
         }
 
@@ -69,7 +69,7 @@ pub fn takeovers(
         .filter_map(|(_, state)| state.stream.as_ref());
     let longest_timeout = streams.map(|stream| stream.timeout).max();
     Takeovers {
-        guard_lease: writer.and_then(|id| guards_in(&op.nodes[id].region).lease),
+        guard_lease: writer.and_then(|id| guards_in(&op.nodes[id].region).lease_length),
         standby_timeout: longest_timeout.unwrap_or_default(),
         is_managed: op.elects_locally(),
         each,

@@ -35,8 +35,10 @@ impl<P: Platform> WaitLimits<P> {
 }
 
 impl<S: ServerSession> Attempt<'_, S> {
-    /// Pauses once, and takes a new snapshot. `why` is the reason of the outcome if time has run
-    /// out.
+    /// Pauses once, and takes a new snapshot.
+    ///
+    /// If the time for this wait has run out, the attempt ends with the reason `why`. The exception
+    /// is the wait for a sign of life: the rules then decide without one, which `patient` tells them.
     pub(super) async fn wait_and_observe(
         &mut self,
         awaited: Awaited,

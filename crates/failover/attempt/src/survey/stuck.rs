@@ -23,7 +23,7 @@ impl<S: ServerSession> Survey<'_, S> {
         let task = self.task;
         for (id, slot) in self.slots.iter_mut().enumerate() {
             if may_leave_unfenced(task, id) {
-                slot.stuck = slot.watch_commits(task, id).await;
+                slot.stuck = slot.find_stuck_commit(task, id).await;
             }
         }
     }
@@ -78,8 +78,9 @@ impl<S: ServerSession> Slot<S> {
             .map(|state| state.log.position())
     }
 
-    /// Set if commits wait all the time, and the log does not grow.
-    async fn watch_commits(
+    /// Watches a writer for some seconds. If a commit waits throughout and the log does not grow,
+    /// returns what the commit waits for, and the position at which the log stands.
+    async fn find_stuck_commit(
         &mut self,
         task: Task<'_, S::Platform>,
         id: ServerId,
