@@ -45,6 +45,11 @@ KNOWN_FAILURES = [
         {Kind.PROMOTION_BY_HAND},
         needs_overlap=True,
     ),
+    KnownFailure(
+        "a standby that has diverged after a restore can crash at its promotion, and no incident offers a remedy",
+        {Rule.NOT_PROTECTED},
+        {Kind.RESTORE},
+    ),
 ]
 
 
