@@ -177,6 +177,12 @@ def check_loss(record: Record) -> Findings:
         if any(it.is_accepted for it in replacements):
             continue
 
+        # An operator has made the server a second writer, and the first one has kept the role throughout.
+        own = [it for it in takeovers(record) if it.server == server and it.time <= start][-1:]
+        has_rival = any(it.server != server and start < it.acknowledged < end for it in kept)
+        if not replacements and has_rival and any(it.is_accepted for it in own):
+            continue
+
         seconds = sum(period[-1].acknowledged - period[0].acknowledged for period in working_periods(lost))
         was_cut_off = record.lacked_quorum(server, end - LONGEST_GAP, end + LONGEST_GAP)
         limit = MAXIMUM_LAG + ESTIMATE_ERROR + (GUARD_STOPS_AFTER if was_cut_off else 0)

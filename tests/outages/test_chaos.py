@@ -76,6 +76,12 @@ class JudgeTest(unittest.TestCase):
         self.assert_breaks(two, Rule.LOST_COMMITS)
         self.assert_breaks(replace(two, actions=[Action(105, QUESTION)]))
 
+    def test_a_second_writer_loses_its_commits_only_after_a_promotion_by_hand(self) -> None:
+        two = record(commits(WRITER, 0, END), commits(STANDBY, 40, 100, by_name=False))
+        two = replace(two, pages=[*two.pages, Page(45, SECOND_WRITER)])
+        self.assert_breaks(two, Rule.TWO_WRITERS, Rule.LOST_COMMITS)
+        self.assert_breaks(replace(two, occurrences=[event(Kind.PROMOTION_BY_HAND, None, 39, 39)]))
+
     def test_a_writer_that_is_cut_off_loses_only_until_its_guard_stops_it(self) -> None:
         cut_off = {WRITER: [29.0]}
         self.assert_breaks(replace(failover(lost_seconds=25), without_quorum=cut_off))
