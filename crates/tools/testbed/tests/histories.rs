@@ -326,8 +326,8 @@ mod returning_writer {
     }
 
     /// From this long after the attempt turns to its bar, the writer is reachable again, and the
-    /// leader's requests do not reach etcd. Returns whether the bar was in time.
-    fn is_barred_despite_cut_after(delay: Duration) -> bool {
+    /// leader's requests do not reach etcd. Returns when the next leader has decided.
+    fn leader_is_cut_off_after(delay: Duration) -> Installation {
         let hidden = Fault::cut(Partition::HostFromObservers(EU));
         let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
         it.begin(hidden);
@@ -345,32 +345,33 @@ mod returning_writer {
         });
         it.within(100, |it| !it.has(hidden));
         it.pass(25);
-        if it.has_guard_key(EU, "barred") {
-            return true;
-        }
-
-        it.repair();
-        assert_writer_stays(&mut it);
-        false
+        it
     }
 
-    /// The search ends at a cut that holds back the bar itself. TCP delivers that bar when the cut
-    /// ends, after the next leader has given way.
+    /// TCP delivers the bar when the cut ends, after the next leader has given way.
     #[test]
     fn a_bar_that_arrives_late_does_not_stop_it() {
-        let longest = Duration::from_secs(4);
-        let mut too_early = Duration::ZERO;
-        let mut too_late = longest;
-
-        while too_late - too_early > Duration::from_millis(10) {
-            let delay = (too_early + too_late) / 2;
-            if is_barred_despite_cut_after(delay) {
+        // The latest cut that prevents the bar holds back the bar's own request.
+        let mut in_time = Duration::ZERO;
+        let mut too_late = Duration::from_secs(4);
+        while too_late - in_time > Duration::from_micros(200) {
+            let delay = (in_time + too_late) / 2;
+            if leader_is_cut_off_after(delay).has_guard_key(EU, "barred") {
                 too_late = delay;
             } else {
-                too_early = delay;
+                in_time = delay;
             }
         }
-        assert!(!too_early.is_zero() && too_late < longest);
+
+        let mut it = leader_is_cut_off_after(in_time);
+        it.repair();
+        assert_writer_stays(&mut it);
+
+        // Without the key that voids it, the same bar takes effect.
+        let mut it = leader_is_cut_off_after(in_time);
+        it.store().set("guards/db/eu-west/voided", None);
+        it.repair();
+        it.within(60, |it| it.has_guard_key(EU, "barred"));
     }
 
     #[test]
