@@ -4,7 +4,9 @@
 use pointsman_base::{Mono, Timestamp};
 use pointsman_config::Trigger;
 use pointsman_region::{Agreed, Known};
-use pointsman_workflow::{Changes, RunningFailover, SeenNode, WRITER_UPTIME_MIN_IN_LOST_REGION};
+use pointsman_workflow::{
+    ReportedChanges, RunningFailover, SeenNode, WRITER_UPTIME_MIN_IN_LOST_REGION,
+};
 
 /// The input of [`decide_while_running`].
 #[derive(Clone, Debug)]
@@ -61,11 +63,11 @@ pub enum RunningDecision {
 
 /// Decides whether a running failover continues.
 ///
-/// With [`Changes::Unconfirmed`], every result but `Continue` takes effect only after the next
+/// With [`ReportedChanges::Unconfirmed`], every result but `Continue` takes effect only after the next
 /// attempt has proven that nothing was changed.
 pub fn decide_while_running(case: &RunningCase<'_>, now: Mono) -> RunningDecision {
     // 1. Stopping after a fence or a bar would leave the database without a writer.
-    if case.failover.changes == Changes::Made {
+    if case.failover.changes == ReportedChanges::Made {
         return RunningDecision::Continue;
     }
 

@@ -89,8 +89,9 @@ pub use direction::{Direction, RequestedDirection, Side};
 pub use engine::{
     Approach, Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder,
     JournalContradiction, LateOutcome, OpenExecution, OutcomeReceipt, QuarantiningFence, Receipt,
-    Refusal, RunningFailover, SETTLED_MAX, WaitId, Withdrawal,
+    Refusal, RunningFailover, SETTLED_MAX, WaitId,
 };
+pub use execution::Withdrawal;
 pub use file::{parse, schema};
 pub use hazard::text::with_phrases;
 pub use hazard::{Approval, Hazard};
@@ -123,7 +124,7 @@ pub use rehearsal::{
 pub use rejoins::triggered_rejoins;
 pub use returned_writer::Return;
 pub use seen::{Seen, SeenRegion, SeenService};
-pub use stage::{Changes, WRITER_UPTIME_MIN_IN_LOST_REGION};
+pub use stage::{ReportedChanges, WRITER_UPTIME_MIN_IN_LOST_REGION};
 pub use subject::{Subject, Thread};
 pub use ties::DatabaseUsers;
 pub use trace::{spans, traceparent};

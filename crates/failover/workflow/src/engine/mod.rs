@@ -60,7 +60,7 @@ pub use self::terms::{
 pub use approach::Approach;
 pub use databases::Holder;
 pub use disarm::QuarantiningFence;
-pub use running_failovers::{RunningFailover, Withdrawal};
+pub use running_failovers::RunningFailover;
 pub use sharing::OpenExecution;
 pub use waits::{DialStep, WaitId};
 

@@ -12,9 +12,9 @@ use pointsman_base::{Mono, Timestamp};
 use super::Engine;
 use crate::cause::{Cause, DAEMON, OrderVerb};
 use crate::command_lines::command;
-use crate::execution::Execution;
+use crate::execution::{Execution, Withdrawal};
 use crate::record::Record;
-use crate::stage::{Changes, Phase, Settled, Stage};
+use crate::stage::{Phase, ReportedChanges, Settled, Stage};
 use crate::{Call, Plan};
 
 /// An execution that a flip has started, and that has yet to move a writer or traffic.
@@ -27,20 +27,11 @@ pub struct RunningFailover<'a> {
     /// When it started.
     pub started: Timestamp,
     /// What its attempts have reported so far.
-    pub changes: Changes,
+    pub changes: ReportedChanges,
     /// An attempt has found the old writer working, and has stopped for that reason.
     pub has_yielded: bool,
     /// An operator has confirmed the loss of the region, or is being asked to.
     pub is_left_to_operator: bool,
-}
-
-/// Why an execution must make no change, for operators.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Withdrawal {
-    /// It is no longer needed.
-    End(String),
-    /// It may be needed again, and waits without a timeout.
-    Suspend(String),
 }
 
 impl Engine {
@@ -127,7 +118,7 @@ impl Execution {
         })
     }
 
-    fn changes(&self) -> Changes {
+    fn changes(&self) -> ReportedChanges {
         let of_stage = |stage: &Stage| {
             // A deferred fence waits for the execution's promotion. Without a promotion, it is due
             // at once.
@@ -135,13 +126,13 @@ impl Execution {
                 && let Some(op) = stage.plan.op.database()
                 && self.planned_promotion(&op.cluster).is_none()
             {
-                return Changes::Made;
+                return ReportedChanges::Made;
             }
             stage.changes()
         };
 
         let changes = self.moving_stages().map(of_stage);
-        changes.max().unwrap_or(Changes::None)
+        changes.max().unwrap_or(ReportedChanges::None)
     }
 
     pub(crate) fn is_suspended(&self) -> bool {
@@ -167,7 +158,7 @@ impl Execution {
         };
 
         let failover = self.as_running_failover()?;
-        if failover.changes != Changes::None || self.moving_stages().any(Stage::is_open) {
+        if failover.changes != ReportedChanges::None || self.moving_stages().any(Stage::is_open) {
             return None;
         }
 

@@ -32,7 +32,7 @@ use crate::returned_writer::{GivingWay, Return};
 use crate::stage::{Phase, Settled, Stage};
 use crate::subject::Subject;
 use crate::view::Turn;
-use crate::{DatabaseRole, ExecutionId, Op, Plan, Withdrawal};
+use crate::{DatabaseRole, ExecutionId, Op, Plan};
 
 pub(super) use self::next::{Context, DueCall, Inheritance, NEVER, Next};
 
@@ -69,6 +69,15 @@ pub(super) struct Execution {
     pub evaluate_at: Mono,
     /// The last evaluation has computed records, and nothing has changed since.
     pub awaits_journal: bool,
+}
+
+/// Why an execution must make no change, for operators.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Withdrawal {
+    /// It is no longer needed.
+    End(String),
+    /// It may be needed again, and waits without a timeout.
+    Suspend(String),
 }
 
 /// Why a whole execution is paused.

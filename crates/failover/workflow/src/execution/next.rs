@@ -7,7 +7,7 @@ use pointsman_base::Mono;
 use super::Execution;
 use crate::cause::OrderVerb;
 use crate::record::{ExecutionOrder, Expired, Intent, Owes, Record};
-use crate::stage::{Changes, Phase, Stage};
+use crate::stage::{Phase, ReportedChanges, Stage};
 use crate::{Act, Call};
 
 /// The evaluation time of an execution or obligation that has nothing scheduled.
@@ -185,7 +185,8 @@ impl Execution {
         for stage in &self.stages {
             // A withdrawn execution needs one more attempt to find out what an interrupted one has
             // changed. That attempt either yields or completes the move.
-            let is_wanted = self.withdrawal.is_none() || stage.changes() == Changes::Unconfirmed;
+            let is_wanted =
+                self.withdrawal.is_none() || stage.changes() == ReportedChanges::Unconfirmed;
             let is_allowed = !self.is_on_hold() && (context.is_armed || !stage.changes_roles());
             let may_attempt = is_wanted && is_allowed;
 

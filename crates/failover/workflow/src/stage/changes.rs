@@ -6,7 +6,7 @@ use crate::Op;
 /// Whether a stage or an execution has fenced, barred or moved anything. A call that is in flight
 /// does not count yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Changes {
+pub enum ReportedChanges {
     /// Every attempt has reported that it has changed nothing.
     None,
     /// An attempt was interrupted, or has failed in the middle of a step. The next attempt can find
@@ -18,12 +18,12 @@ pub enum Changes {
 
 impl Stage {
     /// What the stage's attempts have reported so far.
-    pub fn changes(&self) -> Changes {
+    pub fn changes(&self) -> ReportedChanges {
         if self.plan.op.database().is_none() {
             return if self.attempts > 0 {
-                Changes::Made
+                ReportedChanges::Made
             } else {
-                Changes::None
+                ReportedChanges::None
             };
         }
 
@@ -35,13 +35,13 @@ impl Stage {
                 || self.question_count > 0;
 
         if is_change_known {
-            Changes::Made
+            ReportedChanges::Made
         } else if !self.is_touched_since_yield {
-            Changes::None
+            ReportedChanges::None
         } else if self.can_rule_out_changes() {
-            Changes::Unconfirmed
+            ReportedChanges::Unconfirmed
         } else {
-            Changes::Made
+            ReportedChanges::Made
         }
     }
 

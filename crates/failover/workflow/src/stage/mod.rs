@@ -42,7 +42,7 @@ use crate::{
     Act, DatabaseOp, DatabaseRole, Hazard, OnFailure, Op, Owed, PlannedStage, StageState, Token,
 };
 
-pub use self::changes::Changes;
+pub use self::changes::ReportedChanges;
 
 /// How long an old writer must be reachable before it counts as back, while its region counts as
 /// lost. This leaves time to measure the region again.
@@ -409,7 +409,8 @@ impl Stage {
         let mut op = self.plan.op.clone();
         if let Op::Database(database) = &mut op {
             database.context.request = self.request.request().cloned();
-            database.context.has_unconfirmed_changes = self.changes() == Changes::Unconfirmed;
+            database.context.has_unconfirmed_changes =
+                self.changes() == ReportedChanges::Unconfirmed;
         }
         op
     }
