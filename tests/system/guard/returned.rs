@@ -4,6 +4,7 @@
 //! lease, and then until the old writer's has none, so these keys hold it just before and just
 //! after the bar.
 
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::task::JoinHandle;
 
 use super::{PATIENCE, store};
 use crate::common::etcd::Etcd;
+use crate::common::postgres::Postgres;
 use crate::common::until;
 use crate::database::{
     PROMOTE, Pair, approved, asks_about, call, in_recovery, log_of, notes, promoted,
@@ -242,4 +244,62 @@ async fn a_failover_continues_if_an_interrupted_attempt_has_barred_it() {
 
     let second = outage.attempt(after_interruption(&outage));
     promoted(second.await.unwrap(), "west");
+}
+
+/// Stops the process that replays the standby's log, and with it any promotion. Returns its ID.
+fn stop_recovery(standby: &Postgres) -> String {
+    let pid = standby.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'");
+    signal("STOP", pid.trim());
+    pid.trim().to_owned()
+}
+
+fn signal(name: &str, pid: &str) {
+    let status = Command::new("kill").args(["-s", name, pid]).status();
+    assert!(status.unwrap().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failover_does_not_give_way_while_a_promotion_is_pending() {
+    let mut outage = Outage::begin();
+    outage.put("west/lease/server", "8");
+    let recovery = stop_recovery(&outage.pair.west);
+    outage.pair.west.sql("SELECT pg_promote(false)");
+    outage.pair.east.start();
+
+    let second = Call {
+        timeout: Duration::from_secs(15),
+        ..after_interruption(&outage)
+    };
+    let outcome = outage.agents.perform(&second).await;
+    signal("CONT", &recovery);
+
+    let has_yielded = matches!(
+        outcome,
+        Outcome::NotApplied {
+            effect: Effect::Yielded,
+            ..
+        }
+    );
+    assert!(!has_yielded, "{outcome:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_attempt_ends_if_the_standby_restarts_during_its_promotion() {
+    let mut outage = Outage::begin();
+    outage.put("west/lease/server", "8");
+    stop_recovery(&outage.pair.west);
+
+    let attempt = outage.attempt(outage.automatic());
+    let request = outage.pair.west.data().join("promote");
+    until("the request to promote", PATIENCE, || request.exists());
+    outage.pair.west.kill();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    outage.pair.west.start();
+
+    let outcome = attempt.await.unwrap();
+    let (kind, why) = outcome.kind_and_text();
+    assert!(
+        kind == "unknown" && why.contains("was unreachable"),
+        "{outcome:#?}"
+    );
 }

@@ -9,7 +9,7 @@ use pointsman_workflow::{Act, Effect, Outcome, RetryAdvice};
 use super::observe::Absent;
 use super::{Attempt, SETTLES_WITHIN};
 use crate::guards::ClusterGuards;
-use crate::outcome::{CallResult, not_applied};
+use crate::outcome::CallResult;
 use crate::platform::{Depth, Platform};
 use crate::server::{ServerSession, WriterEntry};
 
@@ -132,23 +132,14 @@ impl<S: ServerSession> Attempt<'_, S> {
         // 2. Make etcd refuse a bar that is still on its way.
         let guards = ClusterGuards::new(task.agents, &task.op.cluster);
         let region = &task.op.nodes[writer].region;
-        if !guards.void_earlier_bars(region, task.call).await? {
-            return self.observe(Depth::Defects, Absent::Skip).await;
-        }
+        let is_unbarred = guards.void_earlier_bars(region, task.call).await?;
 
-        // 3. Wait until a promotion that was requested earlier would show, and observe again.
-        if task.deadline.sleep(SETTLES_WITHIN).await.is_err() {
-            let why = "no time is left to find out what an earlier attempt has changed";
-            return Err(not_applied(why, RetryAdvice::Backoff));
-        }
         self.observe(Depth::Defects, Absent::Skip).await?;
-
-        let has_held_locks = servers.iter().all(|id| self.survey.is_locked(*id));
-        if !has_held_locks || self.untouched_writer() != Some(writer) {
+        if !is_unbarred || !self.is_still_untouched(writer, &servers) {
             return Ok(());
         }
 
-        // 4. A frozen attempt may wake up after the locks are released, and fence the writer. The
+        // 3. A frozen attempt may wake up after the locks are released, and fence the writer. The
         // writer refuses that once its record has this attempt's token.
         let entry = WriterEntry {
             number: None,
@@ -157,11 +148,43 @@ impl<S: ServerSession> Attempt<'_, S> {
         };
         self.survey.session(writer)?.admit(task, &entry).await?;
 
-        if self.promotes() {
-            self.resume_replication(task).await?;
+        // 4. Rule out a promotion that was requested, and has yet to happen.
+        let keeps_following =
+            !self.promotes() || self.does_candidate_keep_following(writer).await?;
+        if keeps_following && self.is_still_untouched(writer, &servers) {
+            self.earlier_changes = EarlierChanges::None;
         }
-        self.earlier_changes = EarlierChanges::None;
         Ok(())
+    }
+
+    fn is_still_untouched(&self, writer: ServerId, locked: &[ServerId]) -> bool {
+        let has_held_locks = locked.iter().all(|id| self.survey.is_locked(*id));
+        has_held_locks && self.untouched_writer() == Some(writer)
+    }
+
+    /// Whether the candidate replays the writer's newest commit, and still streams a moment later.
+    /// Takes a new snapshot.
+    ///
+    /// PostgreSQL keeps a request to promote until its recovery gets to it, which a slow
+    /// `restore_command` can delay for minutes. No query shows that request. But a standby acts on it
+    /// as soon as it has nothing left to replay, and first ends its stream.
+    async fn does_candidate_keep_following(&mut self, writer: ServerId) -> CallResult<bool> {
+        let task = self.task;
+        let Some(candidate) = promotion::candidate(self.survey.snapshot(), &self.request()) else {
+            return Ok(false);
+        };
+
+        self.resume_replication(task).await?;
+        self.survey.read_state(writer).await?;
+        let has_replayed = self
+            .replay(candidate, writer, task.catch_up())
+            .await
+            .is_ok();
+        let has_settled = has_replayed && task.deadline.sleep(SETTLES_WITHIN).await.is_ok();
+
+        self.observe(Depth::Defects, Absent::Skip).await?;
+        let state = self.survey.snapshot().state(candidate);
+        Ok(has_settled && state.is_some_and(|state| state.stream.is_some()))
     }
 
     /// Tells the daemon whether an unfinished attempt may have changed something.

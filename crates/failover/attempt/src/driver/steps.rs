@@ -134,7 +134,7 @@ impl<S: ServerSession> Attempt<'_, S> {
     }
 
     /// Waits until a standby has replayed the log that `source` had in the last snapshot.
-    async fn replay(
+    pub(super) async fn replay(
         &mut self,
         standby: ServerId,
         source: ServerId,

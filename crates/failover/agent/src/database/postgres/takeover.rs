@@ -246,6 +246,7 @@ async fn confirm(
     mut refused: Option<Outcome>,
 ) -> CallResult<()> {
     let region = target.region().to_owned();
+    let mut was_unreachable = false;
     let mut last;
     loop {
         match target.refresh(task.statement()).await {
@@ -259,6 +260,15 @@ async fn confirm(
             Ok(_) => {
                 if let Some(outcome) = refused.take() {
                     return Err(outcome);
+                }
+
+                // A server forgets the request when it restarts. Waiting until the deadline would
+                // leave clients without a writer for that long. A manager repeats its request.
+                if was_unreachable && !task.op.is_managed() {
+                    return Err(unknown(format!(
+                        "{region} was asked to become the writer, was unreachable, and is \
+                         still in recovery"
+                    )));
                 }
                 last = "it is still in recovery".to_owned();
             }
@@ -274,6 +284,8 @@ async fn confirm(
                         // The promotion was requested regardless, so keep checking.
                         Err(other) => other.kind_and_text().1.clone_into(&mut last),
                     }
+                } else {
+                    was_unreachable = true;
                 }
             }
         }
