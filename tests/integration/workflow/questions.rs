@@ -155,6 +155,26 @@ stages:
 }
 
 #[test]
+fn a_question_after_a_failed_attempt_waits_for_newer_observations() {
+    let mut run = begun(EVENTFUL);
+    let well = sight(&run, Health::Healthy, AS_BEFORE);
+    look(&mut run, &well);
+    perform(&mut run, "promote", Fate::Refused(RetryAdvice::Backoff));
+    run.sleep(10 * SECOND);
+    settle(&mut run);
+
+    perform(&mut run, "promote", Fate::Asks);
+    look(&mut run, &well);
+    assert_eq!(view(&run).state, State::Paused);
+
+    // The checks now find what the attempt has found.
+    let two_writers = sight(&run, Health::Healthy, [NodeRole::Writer; 2]);
+    run.sleep(20 * SECOND);
+    look(&mut run, &two_writers);
+    assert_eq!(view(&run).state, State::Paused);
+}
+
+#[test]
 fn a_waiting_execution_ends_with_the_outage_that_started_it() {
     for (waits, mut run) in each_wait() {
         let id = view(&run).id;

@@ -175,8 +175,14 @@ impl Execution {
             Op::Dial(dial) => stage.is_done() && self.dial_may_be_in_effect(stage, dial, seen),
             Op::Database(_) if stage.request.is_sent() => true,
             Op::Database(op) => {
-                stage.may_have_changed()
-                    && self.unmoved_writer_region(&op.cluster, seen, now).is_none()
+                // An attempt may ask because it has just seen an earlier request to promote take
+                // effect. The checks need a moment to see that second writer too.
+                let is_question_new = self
+                    .asking_since
+                    .is_some_and(|since| now.since(since) < WRITER_UPTIME_MIN);
+                let is_unmoved = !is_question_new
+                    && self.unmoved_writer_region(&op.cluster, seen, now).is_some();
+                stage.may_have_changed() && !is_unmoved
             }
             op => !op.operation().is_harmless() && stage.may_have_changed(),
         }

@@ -47,6 +47,12 @@ impl Execution {
             self.loss_certain_since = None;
         }
 
+        if self.stages.iter().any(Stage::is_asking) {
+            self.asking_since.get_or_insert(now);
+        } else {
+            self.asking_since = None;
+        }
+
         self.stays_because = self.why_it_stays_open(seen, now);
 
         let automatic_order = self.choose_automatic_order(seen, now);

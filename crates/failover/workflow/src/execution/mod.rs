@@ -53,6 +53,8 @@ pub(super) struct Execution {
     pub automatic_order: Option<AutomaticOrder>,
     /// Since when the loss of the region that triggered the execution has been certain.
     pub loss_certain_since: Option<Mono>,
+    /// Since when this process has observed a stage asking.
+    pub asking_since: Option<Mono>,
     /// Why a running failover must make no change. This is not journaled.
     pub withdrawal: Option<Withdrawal>,
     /// Why the execution stays open although the reason for its start is gone.
@@ -165,6 +167,7 @@ impl Execution {
             ending: None,
             automatic_order: None,
             loss_certain_since: None,
+            asking_since: None,
             withdrawal: None,
             stays_because: None,
             blocked_start: None,
