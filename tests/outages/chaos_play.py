@@ -25,7 +25,7 @@ from chaos_watch import Watch, guard_stops, incidents_at
 from commands import StepError, expect, until
 from evidence import Page, Prediction
 from lab import Lab
-from layouts import Layout
+from layouts import DATABASES, Layout
 from play import PEERS, SETTLING_TIME, Play, predict, prepare_namespaces
 from scenarios import Scenario
 from trials import Trial
@@ -39,7 +39,10 @@ PATIENCE = 75
 COMMANDS_MAX = 4
 # All must stay well for this long. It lets late failovers and the counts of lost commits show.
 CALM = 20
-START_ADVICE = "Start the database server"
+# An operator who is told to repair a region also starts its stopped server.
+START_ADVICE = ("Start the database server", *(f"Repair {region.value}." for region in DATABASES))
+# The pauses between the attempts of a rejoin grow beyond `PATIENCE`.
+REJOIN_RUNS = "Pointsman is running `rejoin`."
 READ_ONLY = "status|probe|explain|doctor|history|query|database status|workflow (?:list|show|report|ready|plan)"
 READ_ONLY_COMMAND = re.compile(rf"pointsman (?:{READ_ONLY})\b[^\n`]*")
 
@@ -194,6 +197,10 @@ class ChaosPlay:
     def _follow_advice(self, tried: set[str]) -> bool:
         """Takes the first new choice of an incident that changes something. Pages refer to `status` for these."""
         incidents = [(site, it) for site in self._lab.sites for it in incidents_at(site.node) or []]
+        if REJOIN_RUNS not in tried and any(REJOIN_RUNS in it["actions"] for _, it in incidents):
+            tried.add(REJOIN_RUNS)
+            return True
+
         for site, choice in ((site, choice) for site, it in incidents for choice in it["choices"]):
             command = choice.get("command", "")
             order = command.partition(" --reason")[0] or choice["what"]
