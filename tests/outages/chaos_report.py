@@ -40,6 +40,11 @@ KNOWN_FAILURES = [
         needs_overlap=True,
     ),
     KnownFailure(
+        "`status` forecasts a failover although a second fault has taken its standby",
+        {Rule.MISSING_FAILOVER},
+        needs_overlap=True,
+    ),
+    KnownFailure(
         "a second writer is not paged while the first is out of sight",
         {Rule.UNPAGED_WRITERS},
         {Kind.PROMOTION_BY_HAND},
