@@ -55,7 +55,7 @@ pub(super) async fn install(
             Path::new(DIRECTORY)
                 .join(format!("{server}.d"))
                 .join(own.drop_in_name()),
-            own.drop_in(),
+            own.drop_in(&guard.cluster, &guard.region),
         ),
     ];
     files.extend(

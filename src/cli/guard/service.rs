@@ -1,6 +1,6 @@
 //! The running guard's link to systemd.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{env, fs, io, thread};
@@ -10,7 +10,7 @@ use pointsman_log::info;
 use pointsman_sys::Systemd;
 
 use super::unit_status;
-use super::units::{MARKER, START_REQUEST, STOP_TIMEOUT};
+use super::units::{MARKER, START_CONDITION, START_REQUEST, STOP_TIMEOUT};
 use crate::cli::systemd::{property, systemctl};
 
 /// How often systemd is asked whether the host is shutting down, until it answers.
@@ -150,6 +150,21 @@ impl Supervisor for Service {
             Some(Installed { marker, .. }) if !armed && !marker.exists() => fs::write(marker, ""),
             Some(Installed { marker, .. }) if armed && marker.exists() => fs::remove_file(marker),
             _ => Ok(()),
+        }
+    }
+
+    fn require_for_start(&self, file: Option<&Path>) -> io::Result<()> {
+        let Some(directory) = self.runtime_directory() else {
+            return Ok(());
+        };
+
+        let link = directory.join(START_CONDITION);
+        if link.is_symlink() {
+            fs::remove_file(&link)?;
+        }
+        match file {
+            Some(file) => std::os::unix::fs::symlink(std::path::absolute(file)?, link),
+            None => Ok(()),
         }
     }
 

@@ -15,6 +15,10 @@ pub(super) const MARKER: &str = "withdrawn";
 /// A file in the same directory, with which the guard asks for a start of the server.
 pub(super) const START_REQUEST: &str = "start";
 
+/// A symbolic link in the same directory. While it exists, the server starts only if its target does.
+/// systemd tests that at the start itself, because a guard would notice replaced data too late.
+pub(super) const START_CONDITION: &str = "needs";
+
 /// The name of a guard's service, without the suffix.
 pub(super) struct GuardUnit(String);
 
@@ -100,6 +104,7 @@ impl GuardUnit {
                 .collect::<Vec<_>>()
                 .join(" "),
             directory = self.0,
+            condition = START_CONDITION,
             starter = self.starter(),
             exit_file = self.exit_file(),
             marker = self.marker().display(),
@@ -108,9 +113,13 @@ impl GuardUnit {
         )
     }
 
-    pub(super) fn drop_in(&self) -> String {
+    pub(super) fn drop_in(&self, cluster: &str, region: &str) -> String {
+        let plain = |name: &str| name.replace(|c| !is_plain(c), "_");
         format!(
             include_str!("server.conf"),
+            cluster = plain(cluster),
+            region = plain(region),
+            condition = self.marker().with_file_name(START_CONDITION).display(),
             guard = self.name(),
             exit_file = self.exit_file()
         )

@@ -11,7 +11,7 @@ use pointsman_config::{EtcdStore, HostPort};
 use pointsman_guard::keys_of_sites;
 use pointsman_io::etcd::messages::{Compare, Expected, Operation, Range, Transaction};
 use pointsman_io::etcd::{Client, EtcdMember, below};
-use pointsman_store_protocol::guards::of_region;
+use pointsman_store_protocol::guards::{WriterRecord, of_region};
 
 use super::host::Host;
 use super::network::is_here;
@@ -180,10 +180,9 @@ pub(super) fn roles(host: &Host, prefix: &str) -> BTreeMap<String, EtcdRole> {
     let servers = host.manifest().hosts().flat_map(|it| &it.servers);
     for server in servers.filter(|it| it.guard.is_some()) {
         let own = below(&of_region(prefix, &server.cluster, &server.region));
-        roles.insert(
-            server.guard_user(),
-            role(keys_of_sites(prefix, true), vec![own]),
-        );
+        let mut reads = keys_of_sites(prefix, true);
+        reads.push(Range::key(WriterRecord::key(prefix, &server.cluster)));
+        roles.insert(server.guard_user(), role(reads, vec![own]));
     }
     roles
 }

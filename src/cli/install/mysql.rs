@@ -39,7 +39,8 @@ const TIMEOUT_IN_SECONDS: u32 = 10;
 
 const FACTS: &str = "
     SHOW GLOBAL VARIABLES WHERE Variable_name IN
-        ('version', 'read_only', 'slave_net_timeout', 'log_slave_updates');
+        ('version', 'read_only', 'slave_net_timeout', 'log_slave_updates', 'sync_binlog',
+        'innodb_flush_log_at_trx_commit');
     SELECT CONCAT('plugin ', plugin_name), plugin_status FROM information_schema.plugins;";
 
 /// A session as the administrator, over the server's local socket.
@@ -335,6 +336,14 @@ impl<'a> Preparation<'a> {
                 "Restart {address} before the first failover, because a rejoin needs options that \
                  take effect only then. A slow restart of the primary starts a failover, so restart \
                  the standby first, and switch over."
+            ));
+        }
+        if !self.is("sync_binlog", "1") || !self.is("innodb_flush_log_at_trx_commit", "1") {
+            plan.note(format!(
+                "A power cut can lose commits of {address}, so Pointsman then reopens it only if \
+                 every replica answers. To avoid that, put these options into its option file. They \
+                 cost up to two synchronous disk writes for each commit:\nsync_binlog = 1\n\
+                 innodb_flush_log_at_trx_commit = 1"
             ));
         }
         if self.system == System::Mariadb && self.server.agent.is_some() {

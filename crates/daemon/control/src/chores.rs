@@ -30,6 +30,20 @@ impl Chores {
             let site = daemon.setup().config.site.name.clone();
             self.tasks.spawn(perform(self.agents.clone(), chore, site));
         }
+
+        for change in daemon.take_record_changes(now) {
+            let site = daemon.setup().config.site.name.clone();
+            let agents = self.agents.clone();
+            self.tasks.spawn(async move {
+                if let Err(why) = agents.change_record(&change, &site).await {
+                    let cluster = &change.cluster;
+                    info!(
+                        cluster,
+                        "the record of the primary stays as it is for now: {why}"
+                    );
+                }
+            });
+        }
     }
 }
 

@@ -592,6 +592,7 @@ fn log_database(kind: &str, cluster: &str, event: &DatabaseEvent, description: &
         DatabaseEvent::FenceUndone
         | DatabaseEvent::GuardStopped
         | DatabaseEvent::Superseded
+        | DatabaseEvent::PromotedByHand
         | DatabaseEvent::Loss
         | DatabaseEvent::Reopened
         | DatabaseEvent::NotReopened => {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Now, Timestamp};
 use pointsman_region::RegionState;
+use pointsman_store_protocol::guards::RecordSeries;
 use pointsman_store_protocol::{
     ALERTS, Ahead, COPY, Changes, EVACUATIONS, Head, INCIDENTS, Key, LOSSES, PROMOTIONS, REWINDS,
     STATE, StateKey, UNGUARDED, UNREADY,
@@ -24,11 +25,22 @@ struct StoredHead {
     /// When it was written, for operators who compare copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     at: Option<Timestamp>,
+    #[serde(flatten)]
+    series: RecordSeries,
 }
 
-/// The change of the key `head` that belongs to each write of a leader.
-pub(super) fn head_change(head: Head, at: Timestamp) -> (String, Option<String>) {
-    let stored = StoredHead { head, at: Some(at) };
+/// The change of the key `head` that belongs to each write of a leader. Without a `series`, it makes
+/// the records of all writers void.
+pub(super) fn head_change(
+    head: Head,
+    series: Option<u64>,
+    at: Timestamp,
+) -> (String, Option<String>) {
+    let stored = StoredHead {
+        head,
+        at: Some(at),
+        series: RecordSeries { number: series },
+    };
     (Key::HEAD.to_owned(), Some(to_json(&stored)))
 }
 
@@ -76,6 +88,11 @@ impl Content {
         content.set(StateKey::Ahead, &Ahead::past(head.epoch));
         content.apply(&Journal::import(replayed, head.next));
         content
+    }
+
+    /// The series of the writers' records that the last leader has maintained.
+    pub(super) fn record_series(&self) -> Option<u64> {
+        RecordSeries::of_head(self.0.get(Key::HEAD)?)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &String)> {

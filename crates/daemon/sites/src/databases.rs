@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Mono, Now, RegionId, Timestamp};
 use pointsman_config::Config;
 use pointsman_store_protocol::guards::{
-    self, GuardReport, GuardRoster, ServerCondition, VouchingGuard,
+    self, GuardReport, GuardRoster, ServerCondition, VouchingGuard, WriterRecord,
 };
 use pointsman_workflow::NodeRole;
 use serde::Deserialize;
@@ -16,11 +16,17 @@ use crate::change::SitesChange;
 use crate::content::from_json;
 use crate::region_votes::has_vote;
 
-/// The keys below `guards/`.
+/// How long `--forget` waits for its region's server to accept writes. Crash recovery can take far
+/// longer than the key lasts.
+const FORGOTTEN_FOR: Duration = Duration::from_secs(3600);
+
+/// The keys below `guards/` and `writers/`.
 #[derive(Debug, Default)]
 pub(super) struct GuardKeys {
     texts: BTreeMap<String, String>,
     reports: BTreeMap<String, HeardReport>,
+    /// The keys that `--forget` has written since their cluster's record last changed, and when.
+    forgotten: BTreeMap<String, Mono>,
 }
 
 /// The part of a guard's record that the sites need.
@@ -49,6 +55,8 @@ impl GuardKeys {
         text: Option<&str>,
         now: Mono,
     ) -> Option<SitesChange> {
+        self.note_forgetting(key, text, now);
+
         let before = self.reports.remove(key);
         let Some(text) = text else {
             self.texts.remove(key);
@@ -84,6 +92,21 @@ impl GuardKeys {
         (has_changed && is_news).then(|| SitesChange::RegionSuspected(region.to_owned()))
     }
 
+    fn note_forgetting(&mut self, key: &str, text: Option<&str>, now: Mono) {
+        self.forgotten
+            .retain(|_, at| now.since(*at) < FORGOTTEN_FOR);
+
+        if let Some(cluster) = key.strip_prefix(guards::WRITERS) {
+            // The first value of a connection is no change.
+            if self.texts.contains_key(key) {
+                let prefix = guards::of_cluster("", cluster);
+                self.forgotten.retain(|key, _| !key.starts_with(&prefix));
+            }
+        } else if text.is_some() && key.splitn(4, '/').nth(3) == Some(guards::ALLOWED) {
+            self.forgotten.insert(key.to_owned(), now);
+        }
+    }
+
     /// The number of keys of one `kind` for a cluster's servers in a region.
     fn count(&self, cluster: &str, region: &str, kind: &str) -> usize {
         self.below(guards::of_region("", cluster, region) + kind)
@@ -104,10 +127,12 @@ impl GuardKeys {
         for (name, record) in self.below(key(guards::RECORDS, "")) {
             let seconds = from_json(record).map_or(0, |length: LeaseLength| length.seconds);
             let heard = self.reports.get(&key(guards::REPORTS, name));
+            let position = self.texts.get(&key(guards::POSITIONS, name));
             vouching.push(VouchingGuard {
                 lease: Duration::from_secs(seconds),
                 has_lease: self.texts.contains_key(&key(guards::LEASES, name)),
                 report: heard.map(|it| it.report.clone()).unwrap_or_default(),
+                position: position.and_then(|text| from_json(text)),
             });
         }
 
@@ -115,6 +140,7 @@ impl GuardKeys {
         GuardRoster {
             vouching,
             withdrawal: withdrawal.map(|(_, why)| why.to_owned()),
+            is_forgotten: self.forgotten.contains_key(&key(guards::ALLOWED, "")),
         }
     }
 }
@@ -165,6 +191,28 @@ impl Sites {
     pub fn guard_roster(&self, cluster: &str, region: &str) -> Option<GuardRoster> {
         self.is_copy_current()
             .then(|| self.guards.roster(cluster, region))
+    }
+
+    /// The series of the writers' records; `None` while the leader does not maintain them, or this
+    /// site's copy may be out of date.
+    pub fn record_series(&self) -> Option<u64> {
+        if self.is_copy_current() {
+            self.copy.record_series()
+        } else {
+            None
+        }
+    }
+
+    /// The record of a database's writer, if it belongs to the current series.
+    pub fn writer_record(&self, cluster: &str) -> Option<WriterRecord> {
+        let text = self.guards.texts.get(&WriterRecord::key("", cluster))?;
+        WriterRecord::read(text, self.record_series()?)
+    }
+
+    /// The databases that have a record of any series.
+    pub fn recorded_databases(&self) -> impl Iterator<Item = &str> {
+        let records = self.guards.below(guards::WRITERS.to_owned());
+        records.map(|(cluster, _)| cluster)
     }
 
     fn is_copy_current(&self) -> bool {

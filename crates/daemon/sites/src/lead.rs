@@ -133,7 +133,8 @@ impl Sites {
 
         let head = self.next_head(epoch);
         self.pending_head = Some(head);
-        changes.extend([head_change(head, now.wall)]);
+        let series = self.copy.record_series().unwrap_or(epoch);
+        changes.extend([head_change(head, Some(series), now.wall)]);
 
         Some(LeaderWrite {
             term: self.term?,

@@ -26,6 +26,7 @@
 //! | `outcomes/SITE/TOKEN` | that site, bound to a lease | the result of a hook that it ran as the leader (`hook_outcomes`) |
 //! | `orders/SITE/N` | that site, bound to a lease | an order for the leader (`orders`) |
 //! | `guards/…` | guards and promotions | which servers are guarded, their leases and their states (`databases`) |
+//! | `writers/CLUSTER` | the leader and its promotions | the server that may start as a primary (`databases`) |
 //! | `answers/SITE/N` | the leader | the reply to that order |
 //! | `state/…` | the leader | what operators and workflows have ordered, and the health that the sites agree on |
 //! | `journal/…`, `ended/…` | the leader | the records of the workflow engine (`journal`) |

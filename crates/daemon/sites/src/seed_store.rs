@@ -128,7 +128,7 @@ impl Fill {
         };
 
         self.head.write += 1;
-        changes.push(head_change(self.head, now.wall));
+        changes.push(head_change(self.head, None, now.wall));
         Some(changes)
     }
 }

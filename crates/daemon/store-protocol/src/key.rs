@@ -38,7 +38,7 @@ pub enum Key<'a> {
     Order(&'a str),
     /// An answer to the named site.
     Answer(&'a str),
-    /// A key of the [guards](crate::guards) of databases.
+    /// A key of the [guards](crate::guards) of databases, or the record of a writer.
     Guard,
     /// A key of the connection itself, or of a later release.
     Other,
@@ -59,7 +59,7 @@ impl<'a> Key<'a> {
             Some(("offers", site)) => Self::Offers(site),
             Some(("tests", site)) => Self::Tests(site),
             Some(("signing", site)) => Self::Signing(site),
-            Some(("guards", _)) => Self::Guard,
+            Some(("guards" | "writers", _)) => Self::Guard,
             Some(("outcomes", _)) => Self::Outcome,
             Some(("orders", rest)) => Self::Order(site(rest)),
             Some(("answers", rest)) => Self::Answer(site(rest)),

@@ -5,6 +5,9 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
+pub use crate::position::{GuardPosition, GuardedLog, PrimaryState};
+pub use crate::writer_record::{RecordChange, RecordSeries, WRITERS, WriterRecord};
+
 /// Follows a region's prefix in the key that registers a guard; the guard's name follows.
 pub const RECORDS: &str = "guard/";
 /// Follows a region's prefix in the key that ends with a guard's lease; the guard's name follows.
@@ -15,6 +18,12 @@ pub const BARRED: &str = "barred";
 pub const REPORTS: &str = "state/";
 /// Follows a region's prefix in the key that says why a guard does not vouch for its server.
 pub const UNVERIFIED: &str = "unverified/";
+
+/// Follows a region's prefix in the key of a [`GuardPosition`]; the guard's name follows.
+pub const POSITIONS: &str = "position/";
+
+/// Follows a region's prefix in the key that `pointsman guard --forget` writes.
+pub const ALLOWED: &str = "allowed";
 
 /// A guard's clock may run slower than etcd's clock by at most 1/`CLOCK_RATE`.
 const CLOCK_RATE: u32 = 10;
@@ -65,6 +74,15 @@ impl GuardReport {
         runs && !self.is_standby
     }
 
+    /// Whether the guard reports that its server is down, or is a standby.
+    pub fn rules_out_primary(&self) -> bool {
+        let is_down = matches!(
+            self.condition,
+            Some(ServerCondition::Stopped | ServerCondition::Failed)
+        );
+        self.is_standby || (is_down && !self.is_responsive)
+    }
+
     /// Whether the guard watches a primary that can serve its clients.
     pub fn has_working_primary(&self) -> bool {
         self.condition == Some(ServerCondition::Serving) && self.is_responsive && !self.is_standby
@@ -78,6 +96,8 @@ pub struct GuardRoster {
     pub vouching: Vec<VouchingGuard>,
     /// Why another guard does not.
     pub withdrawal: Option<String>,
+    /// An operator has run `pointsman guard --forget` since the writer's record last changed.
+    pub is_forgotten: bool,
 }
 
 /// A guard that has a record in etcd.
@@ -89,6 +109,8 @@ pub struct VouchingGuard {
     pub has_lease: bool,
     /// The default if it reports nothing.
     pub report: GuardReport,
+    /// `None` if its server is no primary, or its release publishes no position.
+    pub position: Option<GuardPosition>,
 }
 
 /// The state of a server, as its guard sees it.

@@ -7,8 +7,10 @@
 //! Keys and serialised values are released formats (`tests/released`).
 
 pub mod guards;
+mod position;
 mod state_key;
 mod stored;
+mod writer_record;
 
 pub use state_key::{
     ALERTS, CEILING, EVACUATIONS, HOLDS, INCIDENTS, LOSSES, PROMOTIONS, REWINDS, SETS, StateKey,

@@ -50,6 +50,7 @@ use pointsman_attempt::{CallResult, StageMemory, not_applied, unknown};
 use pointsman_config::{Config, DatabaseHost, OutboundProxy};
 use pointsman_io::{Clock, Net};
 use pointsman_promotion::{MissedWriter, WriterHistory};
+use pointsman_store_protocol::guards::RecordChange;
 use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Op, Outcome, Provider, RetryAdvice};
 
 /// All agents of this process.
@@ -200,6 +201,15 @@ impl Agents {
         missed: &'a MissedWriter,
     ) -> BoxFuture<'a, ()> {
         Box::pin(database::prepare(self, op, missed))
+    }
+
+    /// See [`pointsman_attempt::change_record`].
+    pub fn change_record<'a>(
+        &'a self,
+        change: &'a RecordChange,
+        site: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(pointsman_attempt::change_record(self, change, site))
     }
 
     /// See [`pointsman_attempt::lift_unneeded_bar`].

@@ -96,6 +96,21 @@ pub async fn lift_unneeded_bar<S: ServerSession>(
     Ok(())
 }
 
+/// The condition that `site` still leads.
+pub(crate) async fn while_leading<P: Platform>(agents: &P, site: &str) -> Result<Compare, String> {
+    let key = format!("{}leader", store_of(agents)?.settings().prefix);
+    let found = read(agents, Range::key(key.clone())).await?;
+    let is_own = |value: &[u8]| {
+        serde_json::from_slice::<Leader>(value).is_ok_and(|leader| leader.site == site)
+    };
+    let lead = found
+        .pairs
+        .iter()
+        .find(|pair| is_own(&pair.value))
+        .ok_or("this site does not lead")?;
+    Ok(Compare::new(&key, Expected::Revision(lead.revision)))
+}
+
 /// The bars of one cluster, as the leader site has read them.
 #[derive(Debug)]
 pub struct Bars<'a, P> {
@@ -115,17 +130,7 @@ impl<'a, P: Platform> Bars<'a, P> {
     pub async fn read(agents: &'a P, cluster: &'a str, site: &str) -> Result<Self, String> {
         let store_prefix = &store_of(agents)?.settings().prefix;
 
-        let leader_key = format!("{store_prefix}leader");
-        let found = read(agents, Range::key(leader_key.clone())).await?;
-        let is_own = |value: &[u8]| {
-            serde_json::from_slice::<Leader>(value).is_ok_and(|leader| leader.site == site)
-        };
-        let lead = found
-            .pairs
-            .iter()
-            .find(|pair| is_own(&pair.value))
-            .ok_or("this site does not lead")?;
-        let leads = Compare::new(&leader_key, Expected::Revision(lead.revision));
+        let leads = while_leading(agents, site).await?;
 
         let prefix = of_cluster(store_prefix, cluster);
         let mut by_region = BTreeMap::new();

@@ -10,6 +10,7 @@ mod converge;
 mod first_step;
 mod observe;
 mod provided;
+mod recording;
 mod steps;
 mod undo;
 mod waits;
@@ -22,6 +23,7 @@ use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, RetryAdvice, TookOver
 
 use self::barring::Barring;
 use self::first_step::EarlierChanges;
+use self::recording::Recording;
 use crate::outcome::{CallResult, not_applied, unknown};
 use crate::platform::{Depth, Platform, Task};
 use crate::report::Report;
@@ -52,13 +54,17 @@ pub async fn perform<S: ServerSession>(task: Task<'_, S::Platform>) -> Outcome {
         timeout: task.call.timeout + undo_time,
         ..task.call.clone()
     };
+    let undo = Task {
+        call: &undo_call,
+        deadline: task.deadline.plus(undo_time),
+        ..task
+    };
+    let undo_deadline = undo.deadline.plus(GRACE);
+    let _ = undo_deadline
+        .bound(Box::pin(attempt.take_record_back(undo)))
+        .await;
+
     if attempt.leaves_no_writer(&failure) {
-        let undo = Task {
-            call: &undo_call,
-            deadline: task.deadline.plus(undo_time),
-            ..task
-        };
-        let undo_deadline = undo.deadline.plus(GRACE);
         let result = match undo_deadline.bound(attempt.give_back(undo)).await {
             Ok(result) => result,
             Err(Late) => Err(UNDO_TIMED_OUT.to_owned()),
@@ -93,6 +99,7 @@ struct Attempt<'a, S: ServerSession> {
     /// The position in the log at which the new writer took over.
     took_over: Option<TookOver>,
     barring: Barring,
+    recording: Recording,
 }
 
 impl<'a, S: ServerSession> Attempt<'a, S> {
@@ -124,6 +131,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             fenced: Vec::new(),
             took_over: None,
             barring: Barring::default(),
+            recording: Recording::default(),
         }
     }
 
@@ -158,8 +166,10 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
         loop {
             self.find_earlier_work().await?;
             self.survey.find_hanging_writers().await;
-            if let Some(outcome) = self.converge().await? {
-                return Ok(outcome);
+            match self.converge().await {
+                Ok(Some(outcome)) => return Ok(outcome),
+                Ok(None) => {}
+                Err(failure) => return Err(Box::pin(self.rule_out_promotion(failure)).await),
             }
 
             // A server has returned, so the plan is out of date.
@@ -182,7 +192,13 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
     /// Whether the attempt ends with a fence of this execution, and without a promotion that could
     /// take effect.
     fn leaves_no_writer(&self, outcome: &Outcome) -> bool {
-        matches!(outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. })
+        let is_undoable = match outcome {
+            Outcome::NotApplied { .. } | Outcome::Ask { .. } => true,
+            // Only the record can prove that a candidate which does not answer was not promoted.
+            Outcome::Unreachable { .. } => self.task.op.context.record_series.is_some(),
+            _ => false,
+        };
+        is_undoable
             && self.promotes()
             && !self.report.is_requested
             && self.report.demoted.is_none()

@@ -2,12 +2,15 @@
 //!
 //! A *bar* is a key in etcd that forbids a region to have the writer. A promotion writes the bar of
 //! the old writer's region and waits for its guards (`closing`), and removes the bar of the new
-//! writer's region (`opening`).
+//! writer's region (`opening`). Last of all it changes the record that names the writer (`record`).
 
+mod absent_standbys;
 mod closing;
 mod leases;
 mod opening;
+mod positions;
 mod readiness;
+mod record;
 mod voiding;
 
 use std::time::Duration;
@@ -15,10 +18,12 @@ use std::time::Duration;
 use pointsman_etcd_protocol::below;
 use pointsman_guard::{ALLOWED, BARRED, Bar, StoredGuards, VOIDED};
 use pointsman_promotion::RegionGuards;
-use pointsman_store_protocol::guards::{of_cluster, of_region};
+use pointsman_store_protocol::guards::{POSITIONS, of_cluster, of_region};
 use pointsman_workflow::DatabaseOp;
 
 pub(crate) use self::closing::{Closure, SeenGuards};
+pub(crate) use self::positions::guarded_logs;
+pub(crate) use self::record::SeenRecord;
 use crate::etcd;
 use crate::platform::{GuardStore, Platform};
 
@@ -48,11 +53,14 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         let prefix = of_cluster(&store.settings().prefix, self.cluster);
         let found = etcd::read(self.agents, below(&prefix)).await?;
 
-        // Clusters without guards get rebuilt bars too.
-        let proves_guards = |(key, text): (&str, &str)| match key.rsplit('/').next() {
-            Some(BARRED) => !Bar::read(text, 0).rebuilt,
-            Some(ALLOWED | VOIDED) => false,
-            _ => true,
+        // Clusters without guards get rebuilt bars too, and a position outlasts its guard.
+        let proves_guards = |(key, text): (&str, &str)| {
+            let within_region = key.strip_prefix(&prefix).and_then(|it| it.split_once('/'));
+            match within_region.map_or("", |(_, rest)| rest) {
+                BARRED => !Bar::read(text, 0).rebuilt,
+                ALLOWED | VOIDED => false,
+                other => !other.starts_with(POSITIONS),
+            }
         };
         Ok(found
             .pairs
@@ -64,23 +72,22 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
     /// What the rules of a promotion need to know about the guards of a region. If etcd does not
     /// answer, the region counts as unguarded.
     pub(crate) async fn of_region(&self, op: &DatabaseOp, region: &str) -> RegionGuards {
-        if self.agents.guard_store().is_none() {
-            return RegionGuards::default();
-        }
         let stored = self.read(region).await.unwrap_or_default();
+        self.judge(op, region, &stored).await
+    }
 
-        let servers = op.nodes.iter().filter(|node| node.region == region).count();
-        let is_every_server_guarded =
-            stored.guards.len() >= servers && !op.context.unguarded_regions.contains(region);
-        let lease_length = if is_every_server_guarded {
-            Some(stored.longest())
-        } else {
-            None
-        };
+    /// The same for keys that were just read.
+    pub(crate) async fn judge(
+        &self,
+        op: &DatabaseOp,
+        region: &str,
+        stored: &StoredGuards,
+    ) -> RegionGuards {
+        let lease_length = is_every_server_guarded(op, region, stored).then(|| stored.longest());
 
         let does_application_work = op.context.working_region.as_deref() == Some(region);
         let has_working_writer =
-            does_application_work && self.reports_working_primary(&stored).await;
+            does_application_work && self.reports_working_primary(stored).await;
 
         RegionGuards {
             lease_length,
@@ -107,4 +114,9 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             .map_or("", |store| &store.settings().prefix);
         of_region(prefix, self.cluster, region)
     }
+}
+
+fn is_every_server_guarded(op: &DatabaseOp, region: &str, stored: &StoredGuards) -> bool {
+    let servers = op.nodes.iter().filter(|node| node.region == region).count();
+    stored.guards.len() >= servers && !op.context.unguarded_regions.contains(region)
 }

@@ -32,6 +32,7 @@ mod outcome;
 mod platform;
 mod preparation;
 mod pulse;
+mod record_upkeep;
 mod reopen;
 mod report;
 mod server;
@@ -52,6 +53,7 @@ pub use platform::{
 };
 pub use preparation::prepare;
 pub use pulse::Pulse;
+pub use record_upkeep::change_record;
 pub use reopen::reopen;
 pub use server::{Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
 pub use shelf::SessionShelf;

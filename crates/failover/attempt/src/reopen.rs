@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::Late;
 use pointsman_promotion::{self as promotion, Notes, ReopenPlan, ReopenVerdict, Request, ServerId};
+use pointsman_store_protocol::guards::PrimaryState;
 use pointsman_workflow::{Act, Outcome, Reopening};
 
 use crate::guards::ClusterGuards;
@@ -15,6 +16,9 @@ use crate::survey::Survey;
 
 /// Time limit of a reopening. A failover waits for it.
 const REOPEN_TIME_MAX: Duration = Duration::from_secs(15);
+/// The part of that time which the wait for an absent replica's guard leaves for the rest.
+const REOPENS_WITHIN: Duration = Duration::from_secs(3);
+
 /// How long clients wait for the replicas to connect, if the writer needs them for its
 /// semi-synchronous replication.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
@@ -68,14 +72,19 @@ async fn attempt<S: ServerSession>(
 ) -> Result<Vec<String>, String> {
     // Taking a lock ends the session of another attempt, so the rules are asked before that too.
     let mut survey = Survey::<S>::open(task, |_| false).await;
-    let Some(plan) = assess(task, &survey, reopening)? else {
+    let absent = survey.absent();
+    let Some(plan) = assess(task, &survey, reopening, &absent)? else {
         return Ok(Vec::new());
     };
     if task.call.act == Act::Observe {
         return Err("the attempt was interrupted".to_owned());
     }
 
-    let mut servers = 0..task.op.nodes.len();
+    if !absent.is_empty() {
+        Box::pin(rule_out_absent(task, &mut survey, plan.writer, &absent)).await?;
+    }
+
+    let mut servers = (0..task.op.nodes.len()).filter(|id| !absent.contains(id));
     for server in servers.clone() {
         survey.locked(server).await.map_err(reason)?;
     }
@@ -88,7 +97,7 @@ async fn attempt<S: ServerSession>(
 
     check_guards(task, &task.op.nodes[plan.writer].region).await?;
     survey.refresh(Depth::State).await;
-    if assess(task, &survey, reopening)?.is_none() {
+    if assess(task, &survey, reopening, &absent)?.is_none() {
         return Ok(remarks);
     }
     if !servers.all(|server| survey.is_locked(server)) {
@@ -107,11 +116,45 @@ async fn attempt<S: ServerSession>(
     Ok(remarks)
 }
 
+/// Makes sure that the servers which do not answer are no primaries, and have no transaction that
+/// the writer has lost.
+async fn rule_out_absent<S: ServerSession>(
+    task: Task<'_, S::Platform>,
+    survey: &mut Survey<'_, S>,
+    writer: ServerId,
+    absent: &[ServerId],
+) -> Result<(), String> {
+    let guards = ClusterGuards::new(task.agents, &task.op.cluster);
+
+    // The operating system keeps what a server that ends has written. Only a crash of the host can
+    // lose transactions that a replica has got, and their GTIDs would then be used again.
+    if task.op.context.recorded_region.is_some() {
+        let stored = guards.read(&task.op.nodes[writer].region).await?;
+        let mut states = stored.current_positions().map(|it| it.state);
+        let has_host_kept_running =
+            states.next() == Some(PrimaryState::Restarted) && states.next().is_none();
+
+        let session = survey.session(writer).map_err(reason)?;
+        if !has_host_kept_running && !session.syncs_commits(task).await {
+            let name = task.op.name_of(&task.op.nodes[absent[0]]);
+            return Err(format!(
+                "{name} does not answer, and may have transactions that a crash of the primary's \
+                 host has lost. `sync_binlog = 1` and `innodb_flush_log_at_trx_commit = 1` rule \
+                 that out"
+            ));
+        }
+    }
+
+    let until = task.deadline.less(REOPENS_WITHIN);
+    guards.close_absent(task, writer, absent, until).await
+}
+
 /// The plan, or `None` if the server accepts writes already.
 fn assess<S: ServerSession>(
     task: Task<'_, S::Platform>,
     survey: &Survey<'_, S>,
     reopening: &Reopening,
+    closed: &[ServerId],
 ) -> Result<Option<ReopenPlan>, String> {
     let Task { call, op, .. } = task;
     let request = Request {
@@ -125,7 +168,7 @@ fn assess<S: ServerSession>(
         patient: false,
     };
 
-    match promotion::reopen(survey.snapshot(), &request, reopening) {
+    match promotion::reopen(survey.snapshot(), &request, reopening, closed) {
         ReopenVerdict::Go(plan) => Ok(Some(plan)),
         ReopenVerdict::Already => Ok(None),
         ReopenVerdict::Refuse(why) => Err(why),

@@ -86,6 +86,11 @@ pub trait ServerSession: Sized {
         false
     }
 
+    /// Whether the server is known to write each commit to its disk before a standby can get it.
+    async fn syncs_commits(&mut self, _task: Task<'_, Self::Platform>) -> bool {
+        false
+    }
+
     /// Takes the lock by which one attempt at a time acts on the server. It ends with the session.
     async fn lock(&mut self, task: Task<'_, Self::Platform>) -> CallResult<()>;
 

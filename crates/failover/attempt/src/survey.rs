@@ -14,7 +14,7 @@ use pointsman_promotion::{
 use pointsman_workflow::RetryAdvice;
 
 use self::slot::Slot;
-use super::guards::ClusterGuards;
+use super::guards::{ClusterGuards, guarded_logs};
 use super::hosts::Hosts;
 use super::server::ServerSession;
 use crate::outcome::{CallResult, not_applied};
@@ -72,6 +72,11 @@ impl<'a, S: ServerSession> Survey<'a, S> {
     /// The last observation.
     pub fn snapshot(&self) -> &Snapshot {
         &self.snapshot
+    }
+
+    /// The servers that did not answer in that observation.
+    pub fn absent(&self) -> Vec<ServerId> {
+        self.snapshot.absent().map(|(id, _)| id).collect()
     }
 
     /// Observes all servers again, and tries those that did not answer once more.
@@ -267,7 +272,8 @@ impl<'a, S: ServerSession> Survey<'a, S> {
         self.add_guards_of_absent_servers().await;
     }
 
-    /// Notes for each absent server whether a guard can stop it, and whether it still serves clients.
+    /// Notes for each absent server whether a guard can stop it, whether it still serves clients,
+    /// and how far its log has got.
     async fn add_guards_of_absent_servers(&mut self) {
         let task = self.task;
         let Snapshot {
@@ -288,7 +294,10 @@ impl<'a, S: ServerSession> Survey<'a, S> {
         for (id, absence) in absent {
             let region = &task.op.nodes[id].region;
             let guards = ClusterGuards::new(task.agents, &task.op.cluster);
-            let guards = guards.of_region(task.op, region).await;
+            let stored = guards.read(region).await.unwrap_or_default();
+            absence.guarded_logs = guarded_logs(&stored, task.now().wall);
+
+            let guards = guards.judge(task.op, region, &stored).await;
 
             absence.guarded = guards.lease_length.is_some();
             absence.serves_clients = absence.down && guards.has_working_writer;
@@ -340,6 +349,7 @@ fn absence(failure: &Failure) -> Absence {
         garbled: failure.class == FailureClass::Malformed,
         guarded: false,
         serves_clients: false,
+        guarded_logs: Vec::new(),
         stuck: None,
     }
 }

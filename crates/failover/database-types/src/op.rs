@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pointsman_base::{SecretRef, Timestamp, Token};
-use pointsman_cluster::{Branches, GtidSet, SemiSync, WriterLog};
+use pointsman_cluster::{Branches, SemiSync, WriterLog};
 use pointsman_config::{
     CloudService, DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, PatroniRest,
     ProductProperties, Reached, RedisSentinels, UnreachableWriter,
@@ -114,6 +114,12 @@ pub struct DatabaseContext {
     /// writer serves. The guard may have died since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub working_region: Option<String>,
+    /// The series in which the leader keeps the record of the writer; `None` if it keeps none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub record_series: Option<u64>,
+    /// The region that this record has named when the call began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recorded_region: Option<String>,
     /// The regions that the sites agree to be unreachable.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unreachable_regions: BTreeSet<String>,
@@ -183,14 +189,6 @@ pub struct Reopening {
 impl Reopening {
     /// The output that the outcome has if the server accepts writes.
     pub const REOPENED: &'static str = "reopened";
-
-    /// [`Self::position`] as a set of the same product as `like`; `None` if it is not one.
-    pub fn position_like(&self, like: &GtidSet) -> Option<GtidSet> {
-        match like {
-            GtidSet::Mysql(_) => GtidSet::mysql(&self.position),
-            GtidSet::Mariadb(_) => GtidSet::mariadb(&self.position),
-        }
-    }
 }
 
 /// The part of the old writer's log that a new writer had when it was promoted.
@@ -393,6 +391,28 @@ impl DatabaseOp {
     /// Whether the servers are PostgreSQL, and not [managed](Self::is_managed).
     pub fn is_plain_postgres(&self) -> bool {
         self.product == DatabaseProduct::Postgres
+    }
+
+    /// Whether a record in etcd names the writer. Only guards enforce a record, so the products
+    /// without guards have none.
+    pub fn has_writer_record(&self) -> bool {
+        match &self.product {
+            DatabaseProduct::Postgres | DatabaseProduct::Mysql(_) => true,
+            DatabaseProduct::Patroni(rest) => !rest.spans_regions,
+            DatabaseProduct::Provider(_)
+            | DatabaseProduct::Cloud(_)
+            | DatabaseProduct::Redis(_) => false,
+        }
+    }
+
+    /// The address by which that record names a server; `None` if the region is enough. A region
+    /// stays the same when its only server gets a new address.
+    pub fn recorded_address(&self, node: &DatabaseNode) -> Option<String> {
+        let has_neighbour = self
+            .nodes
+            .iter()
+            .any(|it| it.region == node.region && it != node);
+        (has_neighbour && !self.elects_locally()).then(|| node.target.address.to_string())
     }
 
     /// The name of a server in messages: its region, with its address if the region has several.

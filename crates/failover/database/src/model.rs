@@ -133,6 +133,11 @@ impl DatabaseModel {
         self.restarts.current(self.topology()?)
     }
 
+    /// Whether this process has seen a writer, and so can tell a restart from an operator's change.
+    pub fn has_seen_writer(&self) -> bool {
+        self.restarts.has_seen_writer()
+    }
+
     /// Whether a restarted writer was reopened, and no round has shown that yet.
     pub fn was_just_reopened(&self) -> bool {
         self.restarts.awaits_round()

@@ -2,7 +2,7 @@
 //! made read-only while it ran.
 //!
 //! Nothing of this is stored. A process that has not seen the writer before its restart cannot know
-//! what an operator did meanwhile.
+//! what an operator did meanwhile. It relies on the writer's guard instead, if there is one.
 
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ pub(crate) struct Restarts {
     writer: Option<LastWriter>,
     /// The writer was reopened after the newest round.
     awaits_round: bool,
+    /// This process has seen a server accept writes.
+    has_seen_writer: bool,
 }
 
 /// The server that was last seen as the only writer.
@@ -80,6 +82,10 @@ impl Restarts {
         })
     }
 
+    pub(crate) fn has_seen_writer(&self) -> bool {
+        self.has_seen_writer
+    }
+
     pub(crate) fn awaits_round(&self) -> bool {
         self.awaits_round
     }
@@ -108,6 +114,7 @@ impl Restarts {
         };
 
         self.awaits_round = false;
+        self.has_seen_writer |= !topology.unfenced_primaries().is_empty();
         self.writer = match topology.unfenced_primaries()[..] {
             [] => earlier.and_then(|writer| {
                 let role = topology.role(writer.server);
@@ -123,6 +130,7 @@ impl Restarts {
     /// round sees that, and the same restart must not be a reason to undo their change.
     pub(crate) fn note_reopening(&mut self) {
         self.awaits_round = true;
+        self.has_seen_writer = true;
         if let Some(writer) = &mut self.writer {
             writer.restart_noticed_at = None;
         }

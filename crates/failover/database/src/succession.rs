@@ -223,6 +223,30 @@ impl Succession {
         }
     }
 
+    /// The writer whose standby has become the present writer, and when that was first seen. `None`
+    /// if the two have accepted writes at the same time, or if the present one is an older copy.
+    pub(crate) fn promotion_of(
+        &self,
+        topology: Topology<'_>,
+        writer: usize,
+    ) -> Option<(usize, Timestamp)> {
+        let last_move = self.last_move.filter(|last| !last.is_relapse)?;
+        let address = self.last_replaced.as_ref()?;
+        let former = self.replaced.iter().find(|it| it.address == *address)?;
+
+        // MySQL counts only Pointsman's promotions, whereas PostgreSQL begins a timeline at each.
+        let timeline = topology.facts(writer)?.timeline;
+        let continues_history = if topology.op.properties().timelines_count_promotions {
+            timeline >= former.timeline
+        } else {
+            timeline > former.timeline
+        };
+        if former.had_rival || !continues_history {
+            return None;
+        }
+        Some((topology.position(address)?, last_move.at))
+    }
+
     pub(crate) fn last_move(&self) -> Option<WriterMove> {
         self.last_move
     }

@@ -1,16 +1,20 @@
 //! The guard as a state machine: it renews its lease, and decides whether the server may run.
 
+mod recording;
+
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
-use pointsman_etcd_protocol::{EtcdAnswer, EtcdError, EtcdRequest};
+use pointsman_etcd_protocol::{EtcdAnswer, EtcdError, EtcdErrorKind, EtcdRequest};
 use pointsman_store_protocol::guards::{GuardReport, GuardStop};
 
 use super::activity::{ServerActivity, ServerEnding};
 use super::exchange::{Exchange, Sent};
 use super::output::{GuardOutput, GuardRequestId};
 use super::patroni::{Member, PatroniCluster};
+use super::position::Positions;
 use super::reading;
+use super::recorded_writer::RecordedWriter;
 use super::renewal::{Leases, Next, Renewal, State};
 use super::restarts::Restarts;
 use super::role::{GuardedRole, ServerPlacement, ServerSighting};
@@ -57,6 +61,13 @@ pub struct Guard {
     phase: Phase,
     restarts: Restarts,
     patroni: PatroniCluster,
+    recorded_writer: RecordedWriter,
+    positions: Positions,
+    /// The service manager was told not to start the server as a primary.
+    refuses_primary: bool,
+    activity: Option<ServerActivity>,
+    /// When MySQL was last seen to be stopped on purpose.
+    stopped_at: Mono,
     /// The role that the server or its files show.
     observed_role: GuardedRole,
     /// See [`ServerSighting::is_responsive`].
@@ -114,6 +125,11 @@ impl Guard {
             },
             restarts: Restarts::default(),
             patroni: PatroniCluster::default(),
+            recorded_writer: RecordedWriter::default(),
+            positions: Positions::default(),
+            refuses_primary: false,
+            activity: None,
+            stopped_at: Mono::default(),
             observed_role: role.clone(),
             is_responsive: false,
             has_news: false,
@@ -132,6 +148,7 @@ impl Guard {
                     last_stop: predecessor.last_stop,
                     ..GuardReport::default()
                 },
+                is_record_denied: false,
                 leases: Leases::default(),
             },
         }
@@ -189,6 +206,7 @@ impl Guard {
         self.state.placement = sighting.placement;
         self.state.is_data_unused = sighting.is_data_unused;
         self.is_responsive = sighting.is_responsive;
+        self.activity = sighting.activity;
 
         if let Some(activity) = sighting.activity {
             self.restart_if_crashed(activity, now);
@@ -265,6 +283,16 @@ impl Guard {
         response: Result<EtcdAnswer, EtcdError>,
         now: Mono,
     ) {
+        let is_denied = matches!(&response, Err(error) if error.kind() == EtcdErrorKind::Permanent);
+        if is_denied
+            && matches!(self.phase, Phase::Reading { .. })
+            && self.recorded_writer.is_asked_for()
+        {
+            self.recorded_writer.note_denial(now);
+            self.begin_read(now);
+            return self.advance(now);
+        }
+
         match (self.exchange.receive(id, response), &mut self.phase) {
             (Some(Ok((answer, issued))), Phase::Reading { .. }) => {
                 self.begin_renewal(answer, issued, now);
@@ -306,6 +334,9 @@ impl Guard {
     }
 
     fn update_role_and_report(&mut self, now: Mono) {
+        self.note_sign();
+        let observed_role = self.role_of_stopped_reader(now);
+
         let state = &mut self.state;
         state.role = if state.terms.is_under_patroni {
             let member = Member {
@@ -315,7 +346,7 @@ impl Guard {
             };
             self.patroni.role(&self.observed_role, member, now)
         } else {
-            self.observed_role.clone()
+            observed_role
         };
 
         let report = &mut state.report;
@@ -323,6 +354,24 @@ impl Guard {
         report.keeps_crashing = self.restarts.keeps_crashing(now);
         report.is_standby = report.condition.is_some() && state.role == GuardedRole::Reader;
         report.is_responsive = report.condition.is_some() && self.is_responsive;
+    }
+
+    /// The observed role, given that a MySQL server which is stopped on purpose accepts no writes.
+    ///
+    /// Suppose that a replica is down for maintenance, and its region is barred so that the primary
+    /// can be reopened. If the guard exited for that, its next process would start the replica.
+    fn role_of_stopped_reader(&mut self, now: Mono) -> GuardedRole {
+        let GuardedRole::ReaderAt(seen_at) = self.observed_role else {
+            return self.observed_role.clone();
+        };
+
+        let is_stopped = self.activity == Some(ServerActivity::Down(ServerEnding::Deliberate))
+            && self.state.placement == ServerPlacement::Stopped;
+        if is_stopped && self.state.may_have_started {
+            self.stopped_at = now;
+            return GuardedRole::Reader;
+        }
+        GuardedRole::ReaderAt(seen_at.max(self.stopped_at))
     }
 
     fn continue_shutdown(&mut self, now: Mono) {
@@ -346,7 +395,9 @@ impl Guard {
 
         let why = match activity {
             ServerActivity::Down(ServerEnding::Failure) => "it has shut itself down after an error",
-            ServerActivity::Down(ServerEnding::Crash) if self.trust.obeys_bar() => {
+            ServerActivity::Down(ServerEnding::Crash)
+                if self.trust.obeys_bar() || self.is_start_refused() =>
+            {
                 "the primary has moved to another region"
             }
             ServerActivity::Down(ServerEnding::Crash) => "the guard has no confirmed lease",
@@ -362,7 +413,11 @@ impl Guard {
         let held = &self.state.held;
         let verdict = judge(&GuardedRole::Writer, held, self.stopped_by(now));
 
-        verdict == Verdict::Runs && held.vouches && !self.trust.obeys_bar() && !self.is_ending()
+        verdict == Verdict::Runs
+            && held.vouches
+            && !self.trust.obeys_bar()
+            && !self.is_start_refused()
+            && !self.is_ending()
     }
 
     fn is_ending(&self) -> bool {
@@ -514,6 +569,7 @@ impl Guard {
 
     fn begin_read(&mut self, now: Mono) {
         self.has_news = false;
+        self.recorded_writer.begin_read(now);
         self.phase = Phase::Reading {
             fails_at: now + ASK_MAX,
         };
@@ -527,6 +583,7 @@ impl Guard {
         EtcdRequest::Transaction(reading::transaction(
             &self.state.terms,
             !sent.is_permitted(),
+            self.recorded_writer.is_asked_for(),
         ))
     }
 
@@ -575,7 +632,15 @@ impl Guard {
         };
 
         let (stored, reading) = reading::interpret(&self.state.terms, &done);
-        let permission = self.trust.judge(&reading, read.is_permitted(), now);
+        self.follow_record(&reading, now);
+        self.positions.note_revision(reading.position.revision);
+
+        let mut permission = self.trust.judge(&reading, read.is_permitted(), now);
+        if permission == Permission::Granted
+            && let Some(why) = self.refusal_of_first_start()
+        {
+            permission = Permission::Refused(why);
+        }
 
         self.state.note_leases(&stored);
         let (renewal, next) = Renewal::begin(&mut self.state, stored, read, permission);
@@ -618,6 +683,9 @@ impl Guard {
         let read_at = renewal.read_at();
         let is_last = *is_last;
         self.exchange.cancel();
+        if result == Ok(Permission::Granted) && !is_last {
+            self.publish_position(now);
+        }
 
         if is_last && self.may_leave() {
             if let Err(why) = result {
@@ -632,7 +700,9 @@ impl Guard {
             _ if self.state.held.is_leaving && !is_last => Duration::ZERO,
             // Without a permission, each read includes the sites' large reports, and a bar can last
             // for months.
-            Ok(Permission::Barred(_)) if !is_last && !self.state.held.has_earlier_lease => {
+            Ok(Permission::Barred(_) | Permission::Refused(_))
+                if !is_last && !self.state.held.has_earlier_lease =>
+            {
                 terms.idle_beat()
             }
             Ok(_) => terms.beat(),

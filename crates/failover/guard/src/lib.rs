@@ -29,6 +29,9 @@
 //! verifies that the server is gone, and hands the lease back. systemd starts no server until a
 //! guard has said that it may run, so that proof stays true.
 //!
+//! A stopped server starts as a primary only if the record of the database's writer names it
+//! (`recorded_writer`). The guard of a primary publishes how far its log has got (`position`).
+//!
 //! A guard also reports what its server does (`activity`), and restarts it after a crash
 //! (`restarts`). A report makes the sites wait, hurry or ask. It never permits a promotion.
 //!
@@ -40,7 +43,9 @@ mod exchange;
 mod guard;
 mod output;
 mod patroni;
+mod position;
 mod reading;
+mod recorded_writer;
 mod renewal;
 mod restarts;
 mod role;
@@ -57,7 +62,7 @@ pub use output::{GuardOutput, GuardRequestId};
 pub use reading::keys_of_sites;
 pub use role::{GuardedRole, ServerPlacement, ServerSighting};
 pub use stored::{
-    ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredReport, VOIDED,
-    Voided, forgetting, unregistering,
+    ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredPosition,
+    StoredReport, VOIDED, Voided, forgetting, unregistering,
 };
 pub use terms::{ASK_MAX, GuardTerms};

@@ -19,6 +19,9 @@ pub enum GuardOutput {
         /// What to send.
         request: EtcdRequest,
     },
+    /// Send a request over the connection that has just answered, and ignore the result.
+    /// [`GuardOutput::CancelRequests`] does not concern it.
+    Publish(EtcdRequest),
     /// Stop waiting for all requests to etcd.
     CancelRequests,
     /// Ask every site whether it has lost etcd. If all have, pass this time to
@@ -42,6 +45,9 @@ pub enum GuardOutput {
     /// Set whether the end of the guard stops the server, and pass the result to
     /// [`crate::Guard::handle_armed`].
     Arm(bool),
+    /// Set whether the service manager refuses to start the server as a primary. It does not at
+    /// first.
+    RefusePrimary(bool),
     /// Kill the server's process.
     KillServer,
     /// Have the service manager start the server's unit.

@@ -55,6 +55,11 @@ impl PatroniCluster {
         self.is_standby_cluster = Some(is_standby_cluster);
     }
 
+    /// Whether Patroni's store has said that the cluster elects a primary.
+    pub fn is_primary_cluster(&self) -> bool {
+        self.is_standby_cluster == Some(false)
+    }
+
     /// `observed`: the role that the server's files show.
     pub fn role(&mut self, observed: &GuardedRole, member: Member, now: Mono) -> GuardedRole {
         if member.has_process && *observed == GuardedRole::Writer {

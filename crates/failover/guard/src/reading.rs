@@ -2,6 +2,7 @@
 
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Done, Operation, Range, Transaction};
+use pointsman_store_protocol::guards::{RecordSeries, WriterRecord};
 
 use super::stored::StoredGuards;
 use super::terms::GuardTerms;
@@ -20,13 +21,21 @@ const COPY: &str = "copy";
 
 /// The transaction that reads them. The sites' reports are large, and do not matter to a guard that
 /// has its permission, so they are read only `with_sites`.
-pub(super) fn transaction(terms: &GuardTerms, with_sites: bool) -> Transaction {
+pub(super) fn transaction(terms: &GuardTerms, with_sites: bool, with_record: bool) -> Transaction {
     let mut ranges = keys_of_sites(&terms.store_prefix, with_sites);
     ranges.push(below(&terms.region_prefix));
+    if with_record {
+        ranges.push(Range::key(WriterRecord::key(
+            &terms.store_prefix,
+            &terms.cluster,
+        )));
+    }
+
     Transaction::of(ranges.into_iter().map(Operation::Get))
 }
 
-/// All that a guard reads outside its region's keys, and so all that its role in etcd must allow.
+/// The keys of the sites that a guard reads. Its role in etcd must allow these, the record of its
+/// database's writer, and its region's keys.
 pub fn keys_of_sites(prefix: &str, with_reports: bool) -> Vec<Range> {
     let single = [HEAD, FILLING, UNVERIFIED].map(|name| Range::key(format!("{prefix}{name}")));
     let reports = with_reports.then(|| below(&format!("{prefix}{SITES}")));
@@ -50,8 +59,17 @@ pub(super) fn interpret(terms: &GuardTerms, done: &Done) -> (StoredGuards, Readi
         .filter_map(|pair| pair.texts())
         .filter_map(|(key, text)| Some((key.strip_prefix(prefix)?, text)))
         .collect();
+    let text_of = |wanted: &str| {
+        let found = keys.iter().find(|(key, _)| *key == wanted);
+        found.map(|(_, text)| *text)
+    };
+    let series = text_of(HEAD).and_then(RecordSeries::of_head);
+    let record = text_of(&WriterRecord::key("", &terms.cluster)).zip(series);
+
     let reading = Reading {
         position,
+        has_series: series.is_some(),
+        record: record.and_then(|(text, series)| WriterRecord::read(text, series)),
         bar: stored.barred.clone(),
         doubt: doubt(&keys),
         overridden: stored.allowed,

@@ -26,6 +26,8 @@ pub(super) struct State {
     pub may_have_started: bool,
     /// What the sites should know; the default if there is nothing to report.
     pub report: GuardReport,
+    /// See [`GuardRecord::is_record_denied`].
+    pub is_record_denied: bool,
     pub leases: Leases,
 }
 
@@ -128,6 +130,11 @@ impl Renewal {
     /// When the read was sent. The permission counts from then.
     pub fn read_at(&self) -> Mono {
         self.read.at
+    }
+
+    /// What the read has found.
+    pub fn stored(&self) -> &StoredGuards {
+        &self.stored
     }
 
     /// The request that is being repeated, if there is one.
@@ -273,7 +280,7 @@ impl Renewal {
         let lease_and_bar = [put_lease(&state.terms, lease), get_bar(&state.terms)];
         self.transact(
             Step::Registering,
-            registration(&state.terms)
+            registration(state)
                 .into_iter()
                 .chain(report)
                 .chain(lease_and_bar),
@@ -359,7 +366,7 @@ impl Renewal {
         let mut changes = Vec::new();
         // A promotion of this server has to wait until this guard knows that it is allowed.
         if !self.is_recorded(state) {
-            changes.extend(registration(&state.terms));
+            changes.extend(registration(state));
         }
         changes.extend(lease_change);
 
@@ -446,7 +453,7 @@ impl Renewal {
     }
 
     fn is_recorded(&self, state: &State) -> bool {
-        self.stored.guards.get(&state.terms.name) == Some(&record(&state.terms))
+        self.stored.guards.get(&state.terms.name) == Some(&record(state))
     }
 
     fn is_stored_lease(&self, state: &State, lease: i64) -> bool {
@@ -468,17 +475,21 @@ impl Renewal {
     }
 }
 
-fn record(terms: &GuardTerms) -> GuardRecord {
+fn record(state: &State) -> GuardRecord {
+    let terms = &state.terms;
     GuardRecord {
         lease: terms.lease.as_secs(),
         can_withdraw: terms.can_withdraw,
         shows_presence: true,
+        publishes_position: true,
+        is_record_denied: state.is_record_denied,
         setup: terms.setup.clone(),
     }
 }
 
-fn registration(terms: &GuardTerms) -> [Operation; 2] {
-    let record = serde_json::json!(record(terms)).to_string();
+fn registration(state: &State) -> [Operation; 2] {
+    let terms = &state.terms;
+    let record = serde_json::json!(record(state)).to_string();
     [
         Operation::put(terms.own_key(RECORDS), record, 0),
         delete(terms.own_key(UNVERIFIED)),

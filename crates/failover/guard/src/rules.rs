@@ -35,6 +35,8 @@ pub(super) struct Held {
     pub barred: Option<String>,
     /// Why the absence of a bar in etcd cannot be trusted.
     pub doubt: Option<Doubt>,
+    /// Why the record of the writer keeps the server from starting.
+    pub refusal: Option<String>,
     /// Why the last renewal failed.
     pub trouble: Option<String>,
     /// The last read has shown a lease that an earlier process has left.
@@ -63,6 +65,7 @@ impl Held {
     pub fn note_permission(&mut self, permission: Permission, until: Mono) {
         self.barred = None;
         self.doubt = None;
+        self.refusal = None;
         self.trouble = None;
         match permission {
             Permission::Granted => self.extend(until),
@@ -73,6 +76,10 @@ impl Held {
             Permission::Withheld(doubt) => {
                 self.until = None;
                 self.doubt = Some(doubt);
+            }
+            Permission::Refused(why) => {
+                self.until = None;
+                self.refusal = Some(why);
             }
         }
     }
@@ -109,6 +116,9 @@ pub(super) fn judge(role: &GuardedRole, held: &Held, by: Mono) -> Verdict {
 
     if let Some(doubt) = held.doubt {
         return not(doubt.to_string());
+    }
+    if let Some(why) = &held.refusal {
+        return not(why.clone());
     }
 
     match held.until {

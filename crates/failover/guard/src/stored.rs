@@ -6,7 +6,9 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Operation, Pair, Range, Transaction};
-use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS, UNVERIFIED};
+use pointsman_store_protocol::guards::{
+    GuardPosition, GuardReport, LEASES, POSITIONS, RECORDS, REPORTS, UNVERIFIED,
+};
 use serde::{Deserialize, Serialize};
 
 /// Follows a region's prefix in the key that the guard of a barred server keeps.
@@ -14,9 +16,7 @@ pub(crate) const PRESENT: &str = "present/";
 /// Follows a region's prefix in the key by which a guard confirms that its server accepts no writes
 /// and will accept none. The value is the revision of the bar.
 pub(crate) const STOPPED: &str = "stopped/";
-pub use pointsman_store_protocol::guards::BARRED;
-/// Follows a region's prefix in the key that `pointsman guard --forget` writes.
-pub const ALLOWED: &str = "allowed";
+pub use pointsman_store_protocol::guards::{ALLOWED, BARRED};
 /// Follows a region's prefix in the key that holds a [`Voided`]. Guards do not use it.
 pub const VOIDED: &str = "voided";
 
@@ -36,6 +36,7 @@ pub fn forgetting(prefix: &str, lease: i64) -> Transaction {
     Transaction::of([
         Operation::Delete(below(&format!("{prefix}{RECORDS}"))),
         Operation::Delete(below(&format!("{prefix}{UNVERIFIED}"))),
+        Operation::Delete(below(&format!("{prefix}{POSITIONS}"))),
         Operation::Delete(Range::key(format!("{prefix}{BARRED}"))),
         Operation::put(format!("{prefix}{ALLOWED}"), String::new(), lease),
     ])
@@ -53,6 +54,13 @@ pub struct GuardRecord {
     /// not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shows_presence: bool,
+    /// It publishes its server's position, and so reports a promotion. Guards of earlier releases do
+    /// not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub publishes_position: bool,
+    /// Its role in etcd does not let it read the record of the writer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_record_denied: bool,
     /// Guards of earlier releases store none of this.
     #[serde(flatten)]
     pub setup: GuardSetup,
@@ -83,6 +91,8 @@ pub struct StoredGuards {
     pub unverified: BTreeMap<String, String>,
     /// What the guards report about their servers.
     pub reports: BTreeMap<String, StoredReport>,
+    /// The positions of the servers that are primaries, or were when their guards last reported.
+    pub positions: BTreeMap<String, StoredPosition>,
     /// The guards that have confirmed a stop, each with the revision of the bar.
     pub stopped: BTreeMap<String, i64>,
     /// Set if no server there may be the writer.
@@ -130,6 +140,15 @@ pub struct StoredReport {
     pub revision: i64,
     /// The lease with which it ends.
     pub lease: i64,
+}
+
+/// A guard's position, as etcd has it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredPosition {
+    /// The position.
+    pub position: GuardPosition,
+    /// The revision at which it was written.
+    pub revision: i64,
 }
 
 /// Forbids a region to have the writer.
@@ -195,6 +214,12 @@ impl StoredGuards {
                     lease: pair.lease,
                 };
                 stored.reports.insert(name.to_owned(), report);
+            } else if let Some(name) = key.strip_prefix(POSITIONS) {
+                let position = StoredPosition {
+                    position: serde_json::from_str(text).unwrap_or_default(),
+                    revision: pair.revision,
+                };
+                stored.positions.insert(name.to_owned(), position);
             } else if let Some(name) = key.strip_prefix(STOPPED)
                 && let Ok(revision) = text.parse()
             {
@@ -230,6 +255,21 @@ impl StoredGuards {
     pub fn confirm_stop(&self, bar: i64) -> bool {
         let has_confirmed = |name| self.stopped.get(name) == Some(&bar);
         !self.guards.is_empty() && self.guards.keys().all(has_confirmed)
+    }
+
+    /// The positions that vouching guards keep up to date. A guard that was removed or downgraded
+    /// may have left its key.
+    pub fn current_positions(&self) -> impl Iterator<Item = &GuardPosition> {
+        let publishing = self.guards.iter().filter(|(_, it)| it.publishes_position);
+        publishing.filter_map(|(name, _)| Some(&self.positions.get(name)?.position))
+    }
+
+    /// Whether every guard has lost its lease, or reports that its server is no running primary.
+    pub fn rule_out_primary(&self) -> bool {
+        self.leases.keys().all(|name| {
+            let stored = self.reports.get(name);
+            stored.is_some_and(|it| it.report.rules_out_primary())
+        })
     }
 
     /// The longest lease.

@@ -17,6 +17,14 @@ pub struct GuardTerms {
     pub store_prefix: String,
     /// The prefix of the keys about the guards of this cluster in this region.
     pub region_prefix: String,
+    /// The database.
+    pub cluster: String,
+    /// The server's region.
+    pub region: String,
+    /// The server's configured address; `None` if it may be any of several in its region.
+    pub address: Option<String>,
+    /// The server accepts no writes after a start until it is reopened, as MySQL does.
+    pub starts_read_only: bool,
     /// This guard's name within its region.
     pub name: String,
     /// The number of etcd's endpoints.

@@ -18,6 +18,7 @@ use std::fmt;
 use std::time::Duration;
 
 use pointsman_base::{Mono, show_span};
+use pointsman_store_protocol::guards::WriterRecord;
 
 use super::stored::Bar;
 
@@ -75,10 +76,20 @@ pub(super) struct Position {
     pub head: i64,
 }
 
+impl Position {
+    fn is_behind(self, earlier: Self) -> bool {
+        self.revision < earlier.revision || self.head < earlier.head
+    }
+}
+
 /// One atomic read of the store.
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
     pub position: Position,
+    /// The leader maintains the records of writers.
+    pub has_series: bool,
+    /// The record of the database's writer, if it belongs to that series.
+    pub record: Option<WriterRecord>,
     pub bar: Option<Bar>,
     /// The reason for doubt that follows from the sites' keys.
     pub doubt: Option<Doubt>,
@@ -93,6 +104,8 @@ pub(super) enum Permission {
     /// This execution and stage moved the writer to another region.
     Barred(String),
     Withheld(Doubt),
+    /// The server would start as a primary, and the record names another. The text says so.
+    Refused(String),
 }
 
 /// What one guard process has seen of the store.
@@ -141,11 +154,18 @@ impl Trust {
         self.clean_since = None;
     }
 
+    /// The time until which a reading cannot be trusted, if it shows that the store went backwards.
+    pub(super) fn rollback_shows_by(&self, reading: &Reading, now: Mono) -> Option<Mono> {
+        reading
+            .position
+            .is_behind(self.position)
+            .then_some(now + self.confirmation)
+    }
+
     /// `permitted`: the guard's permission to write has not run out.
     pub(super) fn judge(&mut self, reading: &Reading, permitted: bool, now: Mono) -> Permission {
         let before = std::mem::replace(&mut self.position, reading.position);
-        let went_back =
-            reading.position.revision < before.revision || reading.position.head < before.head;
+        let went_back = reading.position.is_behind(before);
         if went_back || permitted || reading.doubt.is_some() {
             self.clean_since = None;
         }

@@ -40,11 +40,17 @@ fn is_fenced_old_writer(case: Case<'_>, (id, state): Reachable<'_>) -> bool {
 /// writer through an earlier attempt. The caller must hold the locks of all servers, and must have
 /// waited until a promotion that was requested earlier would be visible.
 ///
+/// `closed`: the absent servers that are proven not to have been promoted.
+///
 /// # Errors
 /// The reason why the fence must stay.
-pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId, String> {
+pub fn give_back(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    closed: &[ServerId],
+) -> Result<ServerId, String> {
     let case = Case { snapshot, request };
-    if let Some((id, _)) = snapshot.absent().next() {
+    if let Some((id, _)) = snapshot.absent().find(|(id, _)| !closed.contains(id)) {
         let name = case.name(id);
         return Err(format!("{name} does not answer, and may be the primary"));
     }
@@ -104,9 +110,13 @@ pub fn may_resume(
     snapshot: &Snapshot,
     request: &Request<'_>,
     retired: ServerId,
+    closed: &[ServerId],
 ) -> Result<(), String> {
     let case = Case { snapshot, request };
-    if let Some((id, _)) = snapshot.absent().find(|(id, _)| *id != retired) {
+    if let Some((id, _)) = snapshot
+        .absent()
+        .find(|(id, _)| *id != retired && !closed.contains(id))
+    {
         let name = case.name(id);
         return Err(format!("{name} does not answer, and may be the primary"));
     }
@@ -118,7 +128,15 @@ pub fn may_resume(
         }
     }
 
-    // The retired server cannot show its record, but the candidate has replayed it.
+    // A candidate is closed only while the record of the writer names the retired server.
+    if closed
+        .iter()
+        .any(|id| case.op().candidate() == Some(&case.op().nodes[*id]))
+    {
+        return Ok(());
+    }
+
+    // The retired server cannot show its fence record, but the candidate has replayed it.
     let candidate = case.candidate().ok();
     let fence = candidate.and_then(|(_, state)| state.recorded_fence());
     let is_fence_current = fence.is_some_and(|fence| {

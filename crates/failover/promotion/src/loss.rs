@@ -36,6 +36,20 @@ impl KnownLoss {
         }
     }
 
+    /// The bound that follows from two independent records of one log.
+    pub(super) fn or_greater(self, other: Self) -> Self {
+        let further = if other.known > self.known {
+            other
+        } else {
+            self
+        };
+        let lack = LogGap {
+            behind: self.lack.behind.max(other.lack.behind),
+            ..further.lack
+        };
+        Self { lack, ..further }
+    }
+
     /// The amount, in the unit of the log.
     pub fn amount(&self) -> u64 {
         self.lack.bytes

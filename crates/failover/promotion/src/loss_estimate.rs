@@ -247,6 +247,14 @@ pub(super) fn estimate(
     };
     witnesses.add_positions_to(&mut log);
 
+    // A guard's times are on another host's clock, so its log is measured by itself.
+    let at_least = guarded_logs(case, system, timeline)
+        .map(|log| KnownLoss::since(log, position, is_offset))
+        .fold(
+            KnownLoss::since(&log, position, is_offset),
+            KnownLoss::or_greater,
+        );
+
     // 3. Could the writer have got much further unseen?
     let unobserved = witnesses.unobserved_for(recorded);
     let unseen_life = case.op().context.unseen_life;
@@ -262,9 +270,25 @@ pub(super) fn estimate(
     };
 
     Estimate {
-        at_least: Some(KnownLoss::since(&log, position, is_offset)),
+        at_least: Some(at_least),
         doubt,
     }
+}
+
+/// What the guards of the absent servers have published about the log on a timeline. MySQL's guards
+/// know no timeline, so only those of the recorded writer's region count.
+fn guarded_logs(case: Case<'_>, system: u64, timeline: u32) -> impl Iterator<Item = &WriterLog> {
+    case.snapshot.absent().flat_map(move |(id, absence)| {
+        let is_recorded = case.op().context.recorded_region.as_deref() == Some(case.region(id));
+        absence.guarded_logs.iter().filter(move |log| {
+            let is_same_history = if system == 0 {
+                is_recorded
+            } else {
+                log.timeline == timeline
+            };
+            log.system == system && is_same_history
+        })
+    })
 }
 
 /// The standbys that have followed the old writer, and what they have heard from it.

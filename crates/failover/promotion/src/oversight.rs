@@ -82,6 +82,9 @@ pub enum Problem {
     /// This server accepts writes in place of the recorded successor, which is down, fenced or
     /// unreachable.
     ReplacedWriter(usize),
+    /// This server accepts writes, although the record of the writer names another one, which may
+    /// be running or may have commits of its own. The text is the name of that other server.
+    UnrecordedWriter(usize, String),
     /// Clients are sent to regions that cannot write, while another region can.
     MisdirectedClients(Vec<Route>),
     /// These servers in the successor's region do not answer, may be writers, and are not fenced

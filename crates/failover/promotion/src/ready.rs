@@ -95,6 +95,10 @@ pub fn readiness(
             concerns.extend([Concern::Handover, Concern::Readiness]);
         }
         findings.add_refusals(case.refusals_for(writer, &concerns), true, None);
+
+        if let Some(what) = describe_unadopted_history(case, writer) {
+            findings.add(ReadinessFinding::stops(what));
+        }
     } else if case.all_answer() {
         findings.add(ReadinessFinding::stops("no server is the primary"));
     }
@@ -190,6 +194,19 @@ pub(super) fn assess_move_to(snapshot: &Snapshot, op: &DatabaseOp, id: ServerId)
     snapshot.servers.swap(first_of_region, id);
 
     assess(&snapshot, &trial_request(&op, &snapshot))
+}
+
+/// The warning if the writer lacks the last promotion, which the daemon still enforces.
+fn describe_unadopted_history(case: Case<'_>, (id, writer): Reachable<'_>) -> Option<String> {
+    if case.op().spanning_patroni().is_some() || !case.predates_last_promotion(writer) {
+        return None;
+    }
+
+    Some(format!(
+        "{} lacks the last promotion, as after a restore, so a failover would need an approval. \
+         Pointsman adopts its history once every other server has streamed from it for 15 s",
+        case.name(id)
+    ))
 }
 
 /// The warning if a standby lags behind the writer's log by more than a failover may lose.

@@ -148,6 +148,7 @@ fn snapshot_after_loss(before: &Snapshot, op: &DatabaseOp, scenario: &Scenario) 
                 garbled: false,
                 guarded: false,
                 serves_clients: false,
+                guarded_logs: Vec::new(),
                 stuck: None,
             });
         } else if let Server::Answers(state) = server {

@@ -32,12 +32,23 @@ pub struct ReopenPlan {
 
 /// Decides whether the restarted writer may accept writes. The caller must hold the locks of all
 /// servers from before the snapshot until it has acted.
-pub fn reopen(snapshot: &Snapshot, request: &Request<'_>, reopening: &Reopening) -> ReopenVerdict {
-    decide(Case { snapshot, request }, reopening).unwrap_or_else(ReopenVerdict::Refuse)
+///
+/// `closed`: the absent servers that are proven not to have been promoted.
+pub fn reopen(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    reopening: &Reopening,
+    closed: &[ServerId],
+) -> ReopenVerdict {
+    decide(Case { snapshot, request }, reopening, closed).unwrap_or_else(ReopenVerdict::Refuse)
 }
 
 /// Applies the rules in order. The error is the reason why the server must stay read-only.
-fn decide(case: Case<'_>, reopening: &Reopening) -> Result<ReopenVerdict, String> {
+fn decide(
+    case: Case<'_>,
+    reopening: &Reopening,
+    closed: &[ServerId],
+) -> Result<ReopenVerdict, String> {
     // 1. Is the server still a read-only primary?
     let nodes = &case.op().nodes;
     let id = nodes
@@ -64,7 +75,7 @@ fn decide(case: Case<'_>, reopening: &Reopening) -> Result<ReopenVerdict, String
     refuse_lost_position(writer, reopening)?;
 
     // 3. Is every other server its replica, so that none can have been promoted?
-    if let Some((other, absence)) = case.snapshot.absent().next() {
+    if let Some((other, absence)) = case.snapshot.absent().find(|(id, _)| !closed.contains(id)) {
         return Err(format!(
             "{} does not answer, and may be the primary ({})",
             case.name(other),
@@ -92,7 +103,9 @@ fn refuse_lost_position(writer: &ReportedState, reopening: &Reopening) -> Result
     let Log::Gtids { executed, .. } = &writer.log else {
         return Err(INCOMPARABLE.to_owned());
     };
-    let before = reopening.position_like(executed).ok_or(INCOMPARABLE)?;
+    let before = executed
+        .parse_alike(&reopening.position)
+        .ok_or(INCOMPARABLE)?;
 
     match executed.lacks(&before) {
         0 => Ok(()),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, Token};
-use pointsman_cluster::{GtidSet, LogMark, Offsets};
+use pointsman_cluster::{GtidSet, LogMark, Offsets, WriterLog};
 use pointsman_config::HostPort;
 use pointsman_workflow::{RetryAdvice, TookOver};
 
@@ -75,6 +75,8 @@ pub struct Absence {
     pub guarded: bool,
     /// A guard in its region reports a primary that serves, and the application there works.
     pub serves_clients: bool,
+    /// The logs of the primaries in its region, as their guards have last published them.
+    pub guarded_logs: Vec<WriterLog>,
     /// It answers, but cannot be fenced.
     pub stuck: Option<Stuck>,
 }
@@ -109,6 +111,7 @@ impl From<Stuck> for Absence {
             garbled: false,
             guarded: false,
             serves_clients: false,
+            guarded_logs: Vec::new(),
             stuck: Some(stuck),
         }
     }

@@ -159,6 +159,7 @@ fn snapshot<const N: usize>(servers: [Option<ReportedState>; N]) -> Snapshot {
         stuck: None,
         guarded: false,
         serves_clients: false,
+        guarded_logs: Vec::new(),
     };
     Snapshot::new(
         servers
@@ -793,7 +794,8 @@ fn the_role_is_given_back_only_if_no_other_server_can_have_it() {
         0,
     ));
     let standby = || Some(wal(WriteRole::Standby, 1, 40));
-    let back = |new, third| give_back(&snapshot([fenced.clone(), new, third]), &request(&op)).ok();
+    let back =
+        |new, third| give_back(&snapshot([fenced.clone(), new, third]), &request(&op), &[]).ok();
     assert_eq!(back(standby(), standby()), Some(0));
     assert_eq!(back(standby(), None), None);
     assert_eq!(back(Some(wal(WriteRole::Fenced, 2, 50)), standby()), None);

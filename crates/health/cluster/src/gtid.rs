@@ -78,6 +78,14 @@ impl GtidSet {
         Some(Self::Mariadb(domains))
     }
 
+    /// Reads a set of the same product as this one.
+    pub fn parse_alike(&self, text: &str) -> Option<Self> {
+        match self {
+            Self::Mysql(_) => Self::mysql(text),
+            Self::Mariadb(_) => Self::mariadb(text),
+        }
+    }
+
     /// Whether both sets are of the same product.
     pub fn is_like(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)

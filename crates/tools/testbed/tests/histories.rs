@@ -8,6 +8,9 @@
 //! of the code has changed any decision.
 #![allow(clippy::print_stderr, reason = "a failing seed prints its time line")]
 
+#[path = "histories/record.rs"]
+mod record;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
@@ -19,7 +22,7 @@ use std::time::Duration;
 
 use pointsman_test_support::seeds;
 use pointsman_testbed::history::{Played, Scenario};
-use pointsman_testbed::installation::{Circumstance, Rule};
+use pointsman_testbed::installation::Rule;
 
 /// How many seeds `make test` plays.
 const SEEDS: u32 = 8;
@@ -54,31 +57,6 @@ const EXPECTED: [&str; 23] = [
     "the bars are rebuilt",
     "the watchdog kills a guard",
 ];
-
-/// A defect that has not been fixed. The oracle reports it like any other, and a run counts it by
-/// name instead of failing.
-struct KnownFailure {
-    name: &'static str,
-    rule: Rule,
-    /// What must have happened in the episode that breaks the rule.
-    cause: Circumstance,
-}
-
-/// The guard renews its lease, so it could tell the sites how far its server's log has got.
-const UNREPORTED_WRITER_LOSES: KnownFailure = KnownFailure {
-    name: "a primary that a firewall hides is replaced unasked if no report shows that it works",
-    rule: Rule::BoundedLoss,
-    cause: Circumstance::HiddenWithoutEvidence,
-};
-
-const KNOWN_FAILURES: [KnownFailure; 1] = [UNREPORTED_WRITER_LOSES];
-
-impl KnownFailure {
-    fn explains(&self, played: &Played) -> bool {
-        let broken = played.violation.as_ref().map(|violation| violation.rule);
-        broken == Some(self.rule) && played.circumstances.contains(&self.cause)
-    }
-}
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
@@ -149,7 +127,6 @@ fn a_failover_happens_when_it_should_and_loses_nothing_unreported() {
 
     let mut count = 0;
     let mut reached = BTreeMap::<&str, u64>::new();
-    let mut known = BTreeMap::<&str, Vec<u64>>::new();
     let mut failed = Vec::new();
     for (seed, played) in start_players(seeds, &is_over) {
         count += 1;
@@ -162,12 +139,7 @@ fn a_failover_happens_when_it_should_and_loses_nothing_unreported() {
             *reached.entry(situation).or_default() += times;
         }
 
-        if let Some(failure) = KNOWN_FAILURES
-            .iter()
-            .find(|failure| failure.explains(&played))
-        {
-            known.entry(failure.name).or_default().push(seed);
-        } else if let Some(violation) = played.violation {
+        if let Some(violation) = played.violation {
             eprintln!("seed {seed}, after {count} histories: {violation}");
             failed.push((seed, violation.rule));
             if failed.len() as u64 >= number("FAILURES").unwrap_or(FAILURES_MAX) {
@@ -177,13 +149,6 @@ fn a_failover_happens_when_it_should_and_loses_nothing_unreported() {
     }
 
     eprintln!("{count} histories reached {reached:#?}");
-    for (name, seeds) in known {
-        eprintln!(
-            "Known failure in {} histories, such as seed {}: {name}",
-            seeds.len(),
-            seeds[0]
-        );
-    }
     if std::env::var_os("SHRINK").is_none_or(|value| value != "no") {
         for (seed, rule) in &failed {
             eprintln!("{}", explain(*seed, *rule));
@@ -428,65 +393,31 @@ fn a_frozen_leader_does_not_delay_the_next_one() {
     assert_passes(87, &[]);
 }
 
-/// Each fails until its defect is fixed. Then remove it from [`KNOWN_FAILURES`], and keep the test.
-mod known_failures {
+/// Only its guard shows how far a writer has got that a firewall hides from the sites.
+mod hidden_writer {
     use pointsman_testbed::installation::{
         Conditions, EU, Fault, Installation, LON, Layout, NYC, Partition,
     };
 
     use super::*;
 
-    fn name_of(played: &Played, failure: &KnownFailure) -> &'static str {
-        if failure.explains(played) {
-            failure.name
-        } else {
-            "another defect"
-        }
-    }
-
-    #[track_caller]
-    fn play(seed: u64, failure: &KnownFailure) {
-        let played = Scenario::new(seed).play();
-        if let Some(violation) = &played.violation {
-            let name = name_of(&played, failure);
-            panic!("{name}\n{}", explain(seed, violation.rule));
-        }
-    }
-
-    /// Lets a minute of a scripted history pass.
-    #[track_caller]
-    fn finish(mut it: Installation, failure: &KnownFailure) {
-        let played = Played {
-            violation: it.run_for(Duration::from_secs(60)).err(),
-            circumstances: it.circumstances,
-            ..Played::default()
-        };
-        if let Some(violation) = &played.violation {
-            let name = name_of(&played, failure);
-            panic!("{name}\n{violation}\n{}", it.story.join("\n"));
-        }
+    #[test]
+    fn it_keeps_its_commits_although_its_guard_reports_no_state() {
+        assert_passes(82, &[]);
     }
 
     #[test]
-    #[ignore = "known failure"]
-    fn a_hidden_writer_keeps_its_commits_although_its_guard_reports_no_state() {
-        play(82, &UNREPORTED_WRITER_LOSES);
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_hidden_writer_keeps_its_commits_although_its_application_cannot_be_checked() {
+    fn it_keeps_its_commits_although_its_application_cannot_be_checked() {
         let mut it = Installation::new(Conditions::usual(Layout::TwoDataCentres, true), &[]);
         it.begin(Fault::Throttled(EU));
         it.pass(20);
 
         it.begin(Fault::cut(Partition::HostFromObservers(EU)));
-        finish(it, &UNREPORTED_WRITER_LOSES);
+        it.pass(60);
     }
 
     #[test]
-    #[ignore = "known failure"]
-    fn a_hidden_writer_keeps_its_commits_although_its_only_witness_is_lost_with_it() {
+    fn it_keeps_its_commits_although_its_only_witness_is_lost_with_it() {
         let conditions = Conditions {
             has_failover_after: true,
             ..Conditions::usual(Layout::TwoDataCentres, true)
@@ -498,6 +429,6 @@ mod known_failures {
         it.pass(16);
 
         it.begin(Fault::RegionPowerCut(EU));
-        finish(it, &UNREPORTED_WRITER_LOSES);
+        it.pass(60);
     }
 }

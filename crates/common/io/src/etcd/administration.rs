@@ -100,6 +100,12 @@ struct PermissionOfRole {
 }
 
 #[derive(Clone, PartialEq, Message)]
+struct Permissions {
+    #[prost(message, repeated, tag = "2")]
+    permissions: Vec<KeyPermission>,
+}
+
+#[derive(Clone, PartialEq, Message)]
 struct KeyPermission {
     #[prost(int32, tag = "1")]
     kind: i32,
@@ -177,7 +183,7 @@ impl Client {
     }
 
     /// Ensures a user without a password, whom a certificate's common name selects, and a role of
-    /// the same name with these permissions.
+    /// the same name with these permissions. An existing role gets those that it lacks.
     pub async fn ensure_user(
         &self,
         name: &str,
@@ -198,26 +204,30 @@ impl Client {
                 .await?;
         }
 
-        // Each change makes etcd refuse the requests that are under way. The role is granted last,
-        // so a user that has it needs no change.
-        let roles: Names = self.ask("etcdserverpb.Auth/UserGet", account(None)).await?;
-        if roles.names.iter().any(|role| role == name) {
-            return Ok(());
-        }
-
+        // Each change makes etcd refuse the requests that are under way, so only what is missing is
+        // granted.
+        let granted: Permissions = self.ask("etcdserverpb.Auth/RoleGet", account(None)).await?;
         let reads = reads.iter().map(|range| (READ, range));
         let writes = writes.iter().map(|range| (READ_WRITE, range));
         for (kind, Range { key, end }) in reads.chain(writes) {
-            let grant = PermissionOfRole {
-                role: name.to_owned(),
-                permission: Some(KeyPermission {
-                    kind,
-                    key: key.clone(),
-                    end: end.clone(),
-                }),
+            let permission = KeyPermission {
+                kind,
+                key: key.clone(),
+                end: end.clone(),
             };
-            self.tell("etcdserverpb.Auth/RoleGrantPermission", grant)
-                .await?;
+            if !granted.permissions.contains(&permission) {
+                let grant = PermissionOfRole {
+                    role: name.to_owned(),
+                    permission: Some(permission),
+                };
+                self.tell("etcdserverpb.Auth/RoleGrantPermission", grant)
+                    .await?;
+            }
+        }
+
+        let roles: Names = self.ask("etcdserverpb.Auth/UserGet", account(None)).await?;
+        if roles.names.iter().any(|role| role == name) {
+            return Ok(());
         }
 
         let grant = RoleOfUser {

@@ -2,6 +2,7 @@
 
 use pointsman_base::Now;
 use pointsman_config::Mode;
+use pointsman_store_protocol::guards::RecordChange;
 
 use crate::daemon::Daemon;
 use crate::databases::{DatabaseChore, Enforcement};
@@ -10,6 +11,11 @@ impl Daemon {
     /// The work at databases that the caller must begin now. Call this about once a second.
     pub fn take_database_chores(&mut self, now: Now) -> Vec<DatabaseChore> {
         self.oversight.take_chores(situation!(self), now)
+    }
+
+    /// The changes of the writers' records that the caller must begin now.
+    pub fn take_record_changes(&mut self, now: Now) -> Vec<RecordChange> {
+        self.oversight.take_record_changes(&self.storage, now.mono)
     }
 
     /// Acts on the probes of databases, and on the outcomes of calls, since the last conclusion.
@@ -23,6 +29,7 @@ impl Daemon {
         let outdated = self.databases.take_ended_calls(now);
         let assessed = Vec::from_iter(self.oversight.take_new_rounds(&outdated));
         for cluster in &assessed {
+            self.maintain_record(cluster, now);
             self.review_database(cluster, now);
             self.oversight
                 .update_protection(&self.databases, cluster, now);
@@ -51,13 +58,36 @@ impl Daemon {
         }
     }
 
+    /// Compares the record of a database's writer with the newest round, if this site leads.
+    fn maintain_record(&mut self, cluster: &str, now: Now) {
+        let Some(sites) = self.storage.sites() else {
+            return;
+        };
+        if !self.storage.decides() {
+            return;
+        }
+
+        let outputs = self.oversight.owe_fence_of_replaced_writer(
+            &mut self.databases,
+            &mut self.engine,
+            sites,
+            cluster,
+            now,
+        );
+        self.emit(outputs);
+        self.oversight.review_record(situation!(self), cluster, now);
+    }
+
     /// Updates the alerts of a database. Every site logs them, but only the site that decides
     /// restores fences and notifies the channels.
     fn review_database(&mut self, cluster: &str, now: Now) {
-        let Some(review) =
-            self.oversight
-                .review(self.situation(), &self.triggers, &self.incidents, cluster)
-        else {
+        let Some(review) = self.oversight.review(
+            self.situation(),
+            &self.triggers,
+            &self.incidents,
+            cluster,
+            now,
+        ) else {
             return;
         };
 

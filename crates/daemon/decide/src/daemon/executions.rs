@@ -6,7 +6,7 @@ use pointsman_base::{Health, Now};
 use pointsman_workflow::{Call, DatabaseOp, EngineAction, Op};
 
 use crate::daemon::Daemon;
-use crate::databases::add_rejoins;
+use crate::databases::{add_record, add_rejoins};
 use crate::situation::Situation;
 use crate::traffic::dial_stage::{early_step_outcome, harm_of_dial};
 
@@ -75,6 +75,7 @@ impl Daemon {
                 self.oversight.update_restoration_address(op);
                 self.databases.add_writer_log(op);
                 self.databases.add_context(&self.setup.config, op);
+                add_record(&self.storage, op);
                 op.context.closed_regions = self.planner().closed_regions(&call.execution, op, now);
                 op.context.unreachable_regions = unreachable_regions(scoped, op);
 

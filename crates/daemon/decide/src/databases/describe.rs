@@ -22,7 +22,9 @@ pub(crate) fn impact(database: &Database, problem: &Problem) -> String {
             format!("Writes to `{cluster}` can be lost")
         }
         Problem::MisdirectedClients(_) => format!("Clients cannot write to `{cluster}`"),
-        Problem::UnfencedServers(_) => format!("`{cluster}` may have a second primary"),
+        Problem::UnfencedServers(_) | Problem::UnrecordedWriter(..) => {
+            format!("`{cluster}` may have a second primary")
+        }
         Problem::StrandedStandbys(servers) => format!(
             "Reads from `{cluster}` in {} return old data",
             names(database, servers.iter().copied())
@@ -69,6 +71,11 @@ pub(crate) fn cause(
                 roles(database, promoted)
             )
         }
+        Problem::UnrecordedWriter(server, recorded) => format!(
+            "{} accepts writes, but the recorded primary is {recorded}, which does not answer, and \
+             may have accepted writes too",
+            database.name_of(*server)
+        ),
         Problem::MisdirectedClients(routes) => {
             let routes: Vec<String> = routes
                 .iter()

@@ -23,6 +23,7 @@ pub(crate) mod heartbeats;
 pub(crate) mod losses;
 mod notify;
 mod protection;
+mod records;
 mod reopen;
 pub(crate) mod returned;
 mod returned_sessions;
@@ -46,6 +47,7 @@ pub use self::alerts::AlertView;
 pub(crate) use self::call_context::add_rejoins;
 pub use self::chores::{ChoreKind, DatabaseChore};
 pub(crate) use self::notify::DatabaseAlerts;
+pub(crate) use self::records::add_record;
 pub(crate) use self::reopen::report_reopening;
 pub(crate) use self::watch::Enforcement;
 pub use crate::events::database::{AlertKind, DatabaseEvent};
@@ -60,6 +62,7 @@ use self::database::Database;
 use self::guard_stops::NOTIFIED_STOPS;
 use self::losses::Losses;
 use self::protection::Protection;
+use self::records::RecordChanges;
 use super::Setup;
 
 /// What the triggers are about to do. An alert is delayed while a trigger is about to fix its
@@ -83,6 +86,7 @@ pub struct Oversight {
     /// Rebuilds that are not in the record of rewinds yet.
     rebuilt: Vec<rewinds::Rebuilt>,
     protection: Protection,
+    record_changes: RecordChanges,
     /// The roles that this site reports to the other sites.
     reported: DatabaseRoles,
     /// What it reports of the writers that it has ceased to see.
@@ -117,6 +121,7 @@ impl Oversight {
             losses: Losses::read(state),
             notified_stops: Stored::read(NOTIFIED_STOPS, state),
             rebuilt: Vec::new(),
+            record_changes: RecordChanges::default(),
         };
 
         oversight.forget_unwatched();

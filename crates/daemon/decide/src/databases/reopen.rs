@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now};
-use pointsman_database::{Databases, WriterRestart};
+use pointsman_cluster::GtidSet;
+use pointsman_database::Databases;
+use pointsman_store_protocol::guards::PrimaryState;
 use pointsman_workflow::{Call, Gate, NodeRole, Outcome, Owed, Reopening};
 
 use super::Oversight;
@@ -25,9 +27,20 @@ const EXPIRES_AFTER: Duration = Duration::from_secs(30);
 /// The attempts to reopen a writer after one restart.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReopenAttempts {
-    restart_noticed_at: Mono,
+    restart_noticed_at: Option<Mono>,
+    /// Every other server has answered as a standby before one of these attempts.
+    had_all_standbys: bool,
     count: u32,
     last_began: Mono,
+}
+
+/// A writer that is read-only because it has restarted.
+struct Restart {
+    server: usize,
+    /// The transactions that it is known to have had before.
+    position: GtidSet,
+    /// `None` if only its guard has noticed the restart.
+    noticed_at: Option<Mono>,
 }
 
 impl Oversight {
@@ -39,13 +52,21 @@ impl Oversight {
         cluster: &str,
         now: Now,
     ) -> Option<Owed> {
-        let restart = situation.databases.get(cluster)?.writer_restart()?;
         let database = self.databases.get_mut(cluster)?;
+        let restart = find_restart(situation, database)?;
         if !may_reopen(situation, database, restart.server) {
             return None;
         }
 
-        database.reopen_attempts = Some(next_attempt(database, restart, now.mono)?);
+        let record = situation
+            .sites
+            .and_then(|sites| sites.writer_record(cluster));
+        database.reopen_attempts = Some(next_attempt(
+            database,
+            &restart,
+            record.is_some(),
+            now.mono,
+        )?);
 
         let op = &database.scope.op;
         let node = &op.nodes[restart.server];
@@ -58,34 +79,111 @@ impl Oversight {
     }
 }
 
+/// The restart that this site has seen. A site that has started since, as after a power cut of all
+/// hosts, takes the word of the recorded writer's guard.
+fn find_restart(situation: Situation<'_>, database: &Database) -> Option<Restart> {
+    let op = &database.scope.op;
+    if !op.properties().restarts_read_only {
+        return None;
+    }
+    let model = situation.databases.get(&op.cluster)?;
+
+    if let Some(seen) = model.writer_restart() {
+        let mut position = seen.position.clone();
+        if let Some((_, published)) = published_by_guard(situation, database, seen.server) {
+            position = position.and(published);
+        }
+        return Some(Restart {
+            server: seen.server,
+            position,
+            noticed_at: Some(seen.noticed_at),
+        });
+    }
+    if model.has_seen_writer() {
+        return None;
+    }
+
+    database.with_role(NodeRole::Fenced).find_map(|server| {
+        let (state, position) = published_by_guard(situation, database, server)?;
+        let has_restarted = matches!(state, PrimaryState::Restarted | PrimaryState::Rebooted);
+        has_restarted.then_some(Restart {
+            server,
+            position,
+            noticed_at: None,
+        })
+    })
+}
+
+/// What the guard of a server has last published, if the record names that server.
+fn published_by_guard(
+    situation: Situation<'_>,
+    database: &Database,
+    server: usize,
+) -> Option<(PrimaryState, GtidSet)> {
+    let cluster = &database.scope.op.cluster;
+    let topology = database.topology();
+    let region = topology.region(server);
+    let sites = situation.sites?;
+    if !sites
+        .writer_record(cluster)?
+        .names(region, Some(&topology.address(server)))
+    {
+        return None;
+    }
+
+    // The guards of the region's replicas have deleted their positions.
+    let guards = sites.guard_roster(cluster, region)?.vouching;
+    let mut positions = guards.into_iter().filter_map(|guard| guard.position);
+    let position = positions.next()?;
+    if positions.next().is_some() {
+        return None;
+    }
+
+    let like = topology.facts(server)?.gtids.as_ref()?;
+    Some((position.state, like.parse_alike(&position.log?.gtids?)?))
+}
+
 /// The attempts for a restart, including one that begins now; `None` if none is due.
 fn next_attempt(
     database: &Database,
-    restart: WriterRestart<'_>,
+    restart: &Restart,
+    has_record: bool,
     now: Mono,
 ) -> Option<ReopenAttempts> {
-    let earlier = database
-        .reopen_attempts
-        .filter(|attempts| attempts.restart_noticed_at == restart.noticed_at);
+    let others = database.probed().len() - 1;
+    let standbys = database.with_role(NodeRole::Standby).count();
+    let absent = database
+        .probed()
+        .iter()
+        .filter(|it| !it.role.answers())
+        .count();
+    let has_all_standbys = standbys == others;
+
+    let mut attempts = ReopenAttempts {
+        restart_noticed_at: restart.noticed_at,
+        had_all_standbys: has_all_standbys,
+        count: 1,
+        last_began: now,
+    };
 
     // The first attempt is made in any case, so that the log says why the writer stays read-only.
-    // The others are kept until they can succeed, as when a replica has restarted too.
-    if let Some(earlier) = earlier {
-        let others_are_standbys =
-            database.with_role(NodeRole::Standby).count() + 1 == database.probed().len();
-        if earlier.count >= ATTEMPTS_MAX
-            || now.since(earlier.last_began) < RETRY_AFTER
-            || !others_are_standbys
-        {
-            return None;
-        }
+    let earlier = database.reopen_attempts;
+    let Some(earlier) = earlier.filter(|it| it.restart_noticed_at == restart.noticed_at) else {
+        return Some(attempts);
+    };
+
+    // The others are kept until they can succeed. Only the record can rule out an absent replica.
+    let can_succeed = has_all_standbys || (has_record && standbys + absent == others);
+    if !can_succeed || now.since(earlier.last_began) < RETRY_AFTER {
+        return None;
     }
 
-    Some(ReopenAttempts {
-        restart_noticed_at: restart.noticed_at,
-        count: earlier.map_or(0, |earlier| earlier.count) + 1,
-        last_began: now,
-    })
+    // The return of the last replica begins the count again.
+    if earlier.had_all_standbys || !has_all_standbys {
+        attempts.count += earlier.count;
+    }
+    attempts.had_all_standbys |= earlier.had_all_standbys;
+    (attempts.count <= ATTEMPTS_MAX).then_some(attempts)
 }
 
 /// Whether this site may change roles now, and knows of nothing that has replaced the server or is

@@ -56,6 +56,7 @@ impl Oversight {
         triggers: &impl PendingMoves,
         incidents: &Incidents,
         cluster: &str,
+        now: Now,
     ) -> Option<Review> {
         let Situation { setup, engine, .. } = situation;
         let database = self.databases.get(cluster)?;
@@ -74,6 +75,16 @@ impl Oversight {
         assessment
             .problems
             .extend(unguarded_writer(situation, database));
+
+        let is_explained = assessment
+            .problems
+            .iter()
+            .any(|it| matches!(it, Problem::ReplacedWriter(_)));
+        if !is_explained {
+            assessment
+                .problems
+                .extend(self.unrecorded_writer(situation, database, now));
+        }
 
         let topology = database.topology();
         if let Some(writer) = topology.only_writer()
@@ -96,6 +107,9 @@ impl Oversight {
                 return (kind, Duration::ZERO);
             }
 
+            if kind == AlertKind::NoWriter && is_closed_without_standby(situation, database) {
+                return (kind, OUTAGE_GRACE);
+            }
             let period = self.grace_period(setup, engine, triggers, database, kind);
             (kind, period)
         });
@@ -203,6 +217,22 @@ impl Oversight {
             }
         }
     }
+}
+
+/// Whether the last writer is fenced or read-only, while no server could take its place. Clients
+/// then wait for it to be reopened, so a move that is under way is no reason to delay an alert.
+fn is_closed_without_standby(situation: Situation<'_>, database: &Database) -> bool {
+    let cluster = &database.scope.op.cluster;
+    let model = situation.databases.get(cluster);
+    let Some(region) = model.and_then(|model| model.writer_region()) else {
+        return false;
+    };
+
+    let mut answering =
+        (0..database.probed().len()).filter(|it| database.probed()[*it].role.answers());
+    database.has_role_in(region, NodeRole::Fenced)
+        && answering.all(|server| database.region_of(server) == region)
+        && !situation.is_reopening(cluster)
 }
 
 /// The problem lasts while the writer is silent, because its failover will ask.

@@ -12,7 +12,7 @@ pub(crate) fn alert_kind(problem: &Problem) -> AlertKind {
         Problem::SeveralWriters(_) => AlertKind::SeveralWriters,
         Problem::ReplacedWriter(_) => AlertKind::ReplacedWriter,
         Problem::MisdirectedClients(_) => AlertKind::MisdirectedClients,
-        Problem::UnfencedServers(_) => AlertKind::UnfencedServers,
+        Problem::UnfencedServers(_) | Problem::UnrecordedWriter(..) => AlertKind::UnfencedServers,
         Problem::StrandedStandbys(_) => AlertKind::StrandedStandbys,
         Problem::LoweredDurability(_) | Problem::Asynchronous(..) => AlertKind::LoweredDurability,
         Problem::DivergedStandbys(_) => AlertKind::DivergedStandbys,
@@ -33,6 +33,8 @@ pub enum DatabaseEvent {
     FenceUndone,
     /// The recorded promotion was dropped, because another server is the only writer.
     Superseded,
+    /// The record of the writer has followed a promotion by hand.
+    PromotedByHand,
     /// An agent has counted or estimated lost transactions.
     Loss,
     /// A guard has reported that it has stopped its server.
@@ -51,6 +53,7 @@ impl DatabaseEvent {
             Self::Resolved(_) => "database.alert_resolved",
             Self::FenceUndone => "database.fence_undone",
             Self::Superseded => "database.promotion_superseded",
+            Self::PromotedByHand => "database.promoted_by_hand",
             Self::Loss => "database.loss",
             Self::GuardStopped => "database.guard_stopped",
             Self::Reopened => "database.reopened",

@@ -152,6 +152,7 @@ impl Planner<'_> {
             match stage.op.inner_mut() {
                 Op::Database(op) => {
                     databases.add_context(&setup.config, op);
+                    databases.add_last_promotion(engine, op);
                     op.context.wants_takeovers = true;
                     add_rejoins(setup, engine, op, None);
                 }

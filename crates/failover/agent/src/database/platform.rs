@@ -159,6 +159,21 @@ fn log(progress: AttemptProgress<'_>) {
             plan.writer,
             plan.by
         ),
+        AttemptProgress::Recorded(change) => {
+            let cluster = &change.cluster;
+            if let Some(to) = &change.to
+                && change
+                    .from
+                    .as_ref()
+                    .is_none_or(|from| from.name() != to.name())
+            {
+                let writer = to.name();
+                info!(
+                    event = "guard.writer_recorded",
+                    cluster, writer, "only {writer} may start as the primary of `{cluster}`"
+                );
+            }
+        }
         AttemptProgress::NoCheckpoint(why) => info!(
             target: "pointsman::agent::database::hosts",
             why,

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
-use pointsman_etcd_protocol::EtcdAnswer;
+use pointsman_etcd_protocol::{ConnectionChoice, EtcdAnswer};
 use pointsman_guard::{Guard, GuardOutput, GuardRequestId};
 use pointsman_io::etcd::{Connection, EtcdError};
-use pointsman_io::watched_file_ends;
+use pointsman_io::{Clock, watched_file_ends};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use super::note::Note;
-use super::now;
 use super::process::ServerProcess;
 use super::server::GuardedServer;
 use super::settings::GuardSettings;
 use super::sighting::Sight;
 use super::supervisor::Supervisor;
+use super::{now, wal_end};
 use crate::Patronictl;
 
 /// How long systemd may take to say whether it is shutting down. Without an answer, the guard
@@ -36,7 +36,7 @@ struct Keeper {
     /// The server's process, if it has been found.
     process: Option<ServerProcess>,
     requests: JoinSet<(GuardRequestId, Result<EtcdAnswer, EtcdError>)>,
-    /// The questions to the sites, to Patroni and to systemd.
+    /// The questions to the sites, to Patroni and to systemd, and the positions on their way to etcd.
     questions: JoinSet<Input>,
     patroni: Option<Patronictl>,
     note: Note,
@@ -66,6 +66,10 @@ impl GuardSettings {
             note.data(),
         );
 
+        let wal = match &self.server {
+            GuardedServer::Postgres(data) => Some(wal_end::watch(data.clone(), seen.clone())),
+            GuardedServer::Mysql(..) => None,
+        };
         let role = seen.borrow().role.clone();
         let mut keeper = Keeper {
             guard: Guard::new(terms, role, predecessor, now()),
@@ -96,6 +100,14 @@ impl GuardSettings {
 
             let observation = seen.borrow().clone();
             keeper.guard.set_role(observation.role);
+            let log = match &wal {
+                Some(wal) => wal.borrow().clone(),
+                None => observation.log,
+            };
+            if let Some(log) = log {
+                keeper.guard.set_log(log, Clock.now().wall, now());
+            }
+
             keeper.handle(input);
             keeper
                 .note
@@ -191,6 +203,20 @@ impl Keeper {
         });
     }
 
+    fn refuse_primary(&self, refuses: bool) {
+        let GuardedServer::Postgres(data) = &self.settings.server else {
+            return;
+        };
+
+        let signal = data.join("standby.signal");
+        if let Err(why) = self
+            .supervisor
+            .require_for_start(refuses.then_some(&signal))
+        {
+            pointsman_log::error!(%why, "cannot tell systemd whether the server may start as a primary");
+        }
+    }
+
     fn restart_server(&self) {
         match self.supervisor.start_server() {
             Ok(()) => pointsman_log::warn!(
@@ -216,6 +242,15 @@ impl Keeper {
                     self.requests
                         .spawn(async move { (id, etcd.send(connection, request).await) });
                 }
+                GuardOutput::Publish(request) => {
+                    let etcd = Arc::clone(&self.etcd);
+                    self.questions.spawn(async move {
+                        // The next renewal reads the key, and repeats a change that is missing.
+                        let _ = etcd.send(ConnectionChoice::KeptForWrite, request).await;
+                        Input::Timeout
+                    });
+                }
+                GuardOutput::RefusePrimary(refuses) => self.refuse_primary(refuses),
                 GuardOutput::CancelRequests => self.requests = JoinSet::new(),
                 GuardOutput::AskSites(asked_at) => {
                     let settings = self.settings.clone();

@@ -11,6 +11,7 @@ mod settings;
 mod sighting;
 mod store;
 mod supervisor;
+mod wal_end;
 
 use std::time::Duration;
 

@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use pointsman_base::Mono;
+use pointsman_cluster::GtidSet;
 use pointsman_config::{HostPort, MysqlLogin};
 use pointsman_guard::GuardedRole;
-use pointsman_io::mysql::{Login, MysqlFailure, Session};
+use pointsman_io::mysql::{Login, MysqlFailure, Product, Session};
 use pointsman_io::{Contact, FailureClass, Net, TrustFiles};
+use pointsman_store_protocol::guards::GuardedLog;
 use tokio::sync::watch;
 
 use super::now;
@@ -30,6 +32,8 @@ pub(super) struct Observation {
     pub pid_file: Option<(PathBuf, Mono)>,
     /// The data directory that MySQL has named in its newest answer.
     pub data: Option<PathBuf>,
+    /// The transactions of a MySQL server that has just answered as a writer.
+    pub log: Option<GuardedLog>,
     /// MySQL has answered the newest question.
     pub has_answered: bool,
     /// Why MySQL does not answer, unless it refuses connections.
@@ -60,6 +64,7 @@ impl GuardedServer {
     ) -> Observation {
         let (role, mut pid_file) = before.map_or((None, None), |it| (Some(it.role), it.pid_file));
         let mut data = None;
+        let mut log = None;
         let mut failure = None;
         let role = match self {
             Self::Postgres(data) => postgres_role(data),
@@ -70,6 +75,7 @@ impl GuardedServer {
                         // The PID file may be relative to the data directory.
                         pid_file = Some((answer.data.join(answer.pid_file), asked));
                         data = Some(answer.data);
+                        log = answer.log;
                         Ok(answer.is_read_only)
                     }
                     Err(error) => Err(refused_if_stopped(error).await),
@@ -88,6 +94,7 @@ impl GuardedServer {
             pid_file,
             has_answered: data.is_some(),
             data,
+            log,
             failure,
         }
     }
@@ -110,6 +117,7 @@ struct MysqlAnswer {
     is_read_only: bool,
     data: PathBuf,
     pid_file: PathBuf,
+    log: Option<GuardedLog>,
 }
 
 /// The session is kept, so that a server without a free connection still answers.
@@ -140,15 +148,50 @@ async fn ask(
     let rows = session
         .query(&contact, "SELECT @@global.read_only, @@datadir, @@pid_file")
         .await?;
-    *kept = Some(session);
     let mut values = rows.into_iter().flatten().flatten();
     let is_read_only = values
         .next()
         .is_some_and(|value| !matches!(value.as_str(), "0" | "OFF"));
 
+    // The role counts even if the second question fails.
+    let mut log = None;
+    if is_read_only {
+        *kept = Some(session);
+    } else if let Ok(transactions) = transactions(&mut session, &contact).await {
+        log = transactions;
+        *kept = Some(session);
+    }
+
     Ok(MysqlAnswer {
         is_read_only,
+        log,
         data: values.next().unwrap_or_default().into(),
         pid_file: values.next().unwrap_or_default().into(),
     })
+}
+
+/// The transactions that the server has committed or applied, counted as the checks count them.
+async fn transactions(
+    session: &mut Session,
+    contact: &Contact,
+) -> Result<Option<GuardedLog>, MysqlFailure> {
+    let (question, read): (_, fn(&str) -> Option<GtidSet>) = match session.product() {
+        Product::Mariadb => (
+            "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos",
+            GtidSet::mariadb,
+        ),
+        Product::Mysql => ("SELECT @@global.gtid_executed", GtidSet::mysql),
+    };
+
+    let rows = session.query(contact, question).await?;
+    let sets = rows
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|text| read(&text));
+    Ok(sets.reduce(GtidSet::and).map(|set| GuardedLog {
+        position: set.count(),
+        gtids: Some(set.to_string()),
+        ..GuardedLog::default()
+    }))
 }

@@ -54,6 +54,13 @@ impl GuardSettings {
         GuardTerms {
             store_prefix: self.store.prefix.clone(),
             region_prefix: self.below(),
+            cluster: self.cluster.clone(),
+            region: self.region.clone(),
+            address: match &self.server {
+                GuardedServer::Postgres(_) => self.address.as_ref().map(ToString::to_string),
+                GuardedServer::Mysql(address, _) => Some(address.to_string()),
+            },
+            starts_read_only: matches!(self.server, GuardedServer::Mysql(..)),
             name: self.name.clone(),
             members: self.store.endpoints.len(),
             lease: self.lease,

@@ -1,7 +1,7 @@
 //! What a guard needs from the service manager.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pointsman_guard::UnitStatus;
@@ -30,6 +30,14 @@ pub trait Supervisor: Send + Sync + 'static {
     /// # Errors
     /// The setting cannot be stored.
     fn set_armed(&self, armed: bool) -> io::Result<()>;
+
+    /// Lets the server start only if a file exists at that moment; `None` removes the condition.
+    ///
+    /// # Errors
+    /// The setting cannot be stored.
+    fn require_for_start(&self, _file: Option<&Path>) -> io::Result<()> {
+        Ok(())
+    }
 
     /// The state of the server's unit. `None` if the service manager does not answer, or the units
     /// of an earlier release do not record how the server ends. This may block.

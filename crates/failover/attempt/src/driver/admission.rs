@@ -29,6 +29,9 @@ impl<S: ServerSession> Attempt<'_, S> {
         plan: &AttemptPlan,
         admission: Admission,
     ) -> CallResult<()> {
+        // A server that is a primary already gets the role without a promotion.
+        Box::pin(self.record_new_writer(id)).await?;
+
         let task = self.task;
         let snapshot = self.survey.snapshot();
         let may_have_own_commits = snapshot

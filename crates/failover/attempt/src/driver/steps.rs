@@ -7,7 +7,6 @@ use pointsman_workflow::{Act, DatabaseRole, RetryAdvice, TookOver};
 
 use super::observe::Absent;
 use super::{Attempt, SETTLES_WITHIN};
-use crate::guards::ClusterGuards;
 use crate::outcome::{CallResult, not_applied, reason};
 use crate::platform::{AttemptProgress, CallDeadline, Depth, Platform};
 use crate::server::{Fencing, ServerSession};
@@ -19,7 +18,7 @@ const RETIRES_WITHIN: Duration = Duration::from_secs(15);
 impl<S: ServerSession> Attempt<'_, S> {
     pub(super) async fn perform_step(&mut self, plan: &AttemptPlan, step: &Step) -> CallResult<()> {
         let task = self.task;
-        let guards = ClusterGuards::new(task.agents, &task.op.cluster);
+
         let writer = || {
             plan.writer
                 .ok_or_else(|| not_applied("the plan has no primary", RetryAdvice::Backoff))
@@ -35,7 +34,7 @@ impl<S: ServerSession> Attempt<'_, S> {
         }
 
         match step {
-            Step::AllowWriter => guards.open(&task.op.region, task.before_promotion()).await,
+            Step::AllowWriter => Box::pin(self.allow_writer()).await,
             Step::Checkpoint(id) => {
                 let hosts = &self.survey.hosts;
                 hosts.checkpoint(task, *id, task.catch_up()).await;
@@ -123,6 +122,9 @@ impl<S: ServerSession> Attempt<'_, S> {
             !plan.unfenced.contains(&id),
             "the new primary is never owed a fence"
         );
+
+        self.survey.locked(id).await?;
+        Box::pin(self.record_new_writer(id)).await?;
 
         let region = &task.op.nodes[id].region;
         task.agents.note(AttemptProgress::Promoting(region));

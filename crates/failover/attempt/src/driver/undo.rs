@@ -7,6 +7,7 @@ use pointsman_promotion::{self as promotion, Notes, ServerId};
 use pointsman_workflow::Outcome;
 
 use super::{Attempt, SETTLES_WITHIN, UNDO_TIMED_OUT};
+use crate::guards::ClusterGuards;
 use crate::outcome::{CallResult, reason};
 use crate::platform::{AttemptProgress, Depth, Platform, Task, pause};
 use crate::server::{ServerSession, WriterEntry};
@@ -14,6 +15,9 @@ use crate::server::{ServerSession, WriterEntry};
 /// How long a server may take to notice that a session was closed, and to release the session's
 /// lock.
 const UNLOCKS_WITHIN: Duration = Duration::from_secs(5);
+
+/// How long clients wait for the record of the writer to be moved back.
+const RECORDED_WITHIN: Duration = Duration::from_secs(1);
 
 impl<'a, S: ServerSession> Attempt<'a, S> {
     /// Lets applications write at the old writer again. Returns it with its roles, or why the fence
@@ -36,13 +40,14 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             self.survey.continue_as(task).await;
         }
 
+        let closed = Box::pin(self.close_absent(task)).await?;
         if let Some(id) = self.report.retired {
-            self.resume(task, id, was_interrupted).await?;
+            self.resume(task, id, was_interrupted, &closed).await?;
         }
 
         // Taking a lock ends the session of another attempt, so the rules are asked before that too.
         let snapshot = self.survey.snapshot();
-        promotion::give_back(snapshot, &self.request())?;
+        promotion::give_back(snapshot, &self.request(), &closed)?;
 
         let servers: Vec<ServerId> = snapshot.reachable().map(|(id, _)| id).collect();
         let has_held_all_locks = servers.iter().all(|id| self.survey.is_locked(*id));
@@ -63,10 +68,17 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
         };
         self.survey.refresh(depth).await;
 
-        let id = promotion::give_back(self.survey.snapshot(), &self.request())?;
+        let id = promotion::give_back(self.survey.snapshot(), &self.request(), &closed)?;
         if !servers.iter().all(|id| self.survey.is_locked(*id)) {
             return Err("a session has ended meanwhile".to_owned());
         }
+
+        // Once nobody can have been promoted, an etcd that does not answer is no reason to keep
+        // clients waiting. The leader corrects the record when it sees the writer.
+        let recorded = task.deadline.within(RECORDED_WITHIN);
+        let _ = recorded
+            .bound(Box::pin(self.record_old_writer(task, id)))
+            .await;
 
         let entry = WriterEntry {
             number: None,
@@ -78,6 +90,27 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
 
         self.report.unreplicated = self.resume_replication(task).await.err().map(reason);
         Ok((id, roles))
+    }
+
+    /// Makes sure that the other servers which do not answer are no primaries, and returns them.
+    async fn close_absent(&self, task: Task<'a, S::Platform>) -> Result<Vec<ServerId>, String> {
+        let mut absent = self.survey.absent();
+        absent.retain(|id| Some(*id) != self.report.retired);
+
+        // No region is barred for a writer that would stay fenced anyway.
+        let snapshot = self.survey.snapshot();
+        let writer = match self.report.retired {
+            Some(id) => promotion::may_resume(snapshot, &self.request(), id, &absent).map(|()| id),
+            None => promotion::give_back(snapshot, &self.request(), &absent),
+        };
+        let Ok(writer) = writer else {
+            return Ok(Vec::new());
+        };
+
+        let guards = ClusterGuards::new(task.agents, &task.op.cluster);
+        let until = task.deadline.less(SETTLES_WITHIN * 2);
+        guards.close_absent(task, writer, &absent, until).await?;
+        Ok(absent)
     }
 
     /// The promotion may have stopped the candidate's replication, and had no time left to start it
@@ -95,17 +128,28 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
     /// Starts the writer that an earlier attempt has shut down, so that this attempt can begin
     /// again. If that is not safe, the rules treat the server as an unreachable writer.
     pub(super) async fn resume_after_earlier_attempt(&mut self) {
-        let snapshot = self.survey.snapshot();
-        let Some((id, _)) = snapshot.absent().next() else {
-            return;
-        };
+        let task = self.task;
+        let absent = self.survey.absent();
 
-        if promotion::may_resume(snapshot, &self.request(), id).is_ok()
-            && self.survey.hosts.has_retired(self.task, id).await
-        {
-            self.report.retired = Some(id);
-            if let Err(why) = self.resume(self.task, id, false).await {
-                self.task.agents.note(AttemptProgress::StaysShutDown(&why));
+        // Only with a record can the other absent servers be ruled out.
+        if absent.len() > 1 && task.op.context.record_series.is_none() {
+            return;
+        }
+
+        for &id in &absent {
+            let others = Vec::from_iter(absent.iter().copied().filter(|other| *other != id));
+            if promotion::may_resume(self.survey.snapshot(), &self.request(), id, &others).is_ok()
+                && self.survey.hosts.has_retired(task, id).await
+            {
+                self.report.retired = Some(id);
+                let resumed = match Box::pin(self.close_absent(task)).await {
+                    Ok(closed) => self.resume(task, id, false, &closed).await,
+                    Err(why) => Err(why),
+                };
+                if let Err(why) = resumed {
+                    task.agents.note(AttemptProgress::StaysShutDown(&why));
+                }
+                return;
             }
         }
     }
@@ -116,6 +160,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
         task: Task<'a, S::Platform>,
         id: ServerId,
         was_interrupted: bool,
+        closed: &[ServerId],
     ) -> Result<(), String> {
         let others: Vec<ServerId> = self
             .survey
@@ -124,7 +169,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             .map(|(it, _)| it)
             .filter(|it| *it != id)
             .collect();
-        promotion::may_resume(self.survey.snapshot(), &self.request(), id)?;
+        promotion::may_resume(self.survey.snapshot(), &self.request(), id, closed)?;
 
         // Check again once no other attempt can act, and its last promotion would show.
         self.lock_all(task, &others, was_interrupted).await?;
@@ -133,10 +178,13 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             .await
             .map_err(|Late| UNDO_TIMED_OUT)?;
         self.survey.refresh(Depth::State).await;
-        promotion::may_resume(self.survey.snapshot(), &self.request(), id)?;
+        promotion::may_resume(self.survey.snapshot(), &self.request(), id, closed)?;
         if !others.iter().all(|id| self.survey.is_locked(*id)) {
             return Err("a session has ended meanwhile".to_owned());
         }
+
+        Box::pin(self.record_old_writer(task, id)).await?;
+        self.let_guards_read_record().await;
 
         self.survey.hosts.resume(task, id).await?;
         self.report.retired = None;

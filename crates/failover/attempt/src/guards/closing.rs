@@ -22,6 +22,20 @@ pub(crate) struct SeenGuards {
     unleased_at: Option<Mono>,
 }
 
+impl SeenGuards {
+    /// The bar is written only under these conditions.
+    pub(super) fn requiring(conditions: Vec<Compare>) -> Self {
+        Self {
+            conditions,
+            unleased_at: None,
+        }
+    }
+
+    pub(crate) fn into_conditions(self) -> Vec<Compare> {
+        self.conditions
+    }
+}
+
 /// How [`ClusterGuards::close`] has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Closure {
@@ -73,7 +87,7 @@ impl<P: Platform> ClusterGuards<'_, P> {
     }
 
     /// The conditions under which the guards are still as `stored` shows them.
-    fn seen(&self, region: &str, stored: &StoredGuards) -> SeenGuards {
+    pub(crate) fn seen(&self, region: &str, stored: &StoredGuards) -> SeenGuards {
         let prefix = self.prefix_of(region);
         let reports = stored.guards.keys().map(|name| {
             let expected = match stored.reports.get(name) {

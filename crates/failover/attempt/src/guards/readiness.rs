@@ -54,6 +54,14 @@ impl<P: Platform> ClusterGuards<'_, P> {
             )));
         }
 
+        if stored.guards.values().any(|guard| guard.is_record_denied) {
+            return Some(ReadinessFinding::advice(format!(
+                "the guard in {region} would let a restored copy start as a second primary, because \
+                 its role in etcd may not read the key `writers/{cluster}`: run `pointsman install` \
+                 on a host with etcd, or grant that permission"
+            )));
+        }
+
         if stored.guards.values().any(|guard| !guard.can_withdraw) {
             return Some(ReadinessFinding::advice(format!(
                 "the server in {region} is bound to its guard with `BindsTo=`, so restarting \

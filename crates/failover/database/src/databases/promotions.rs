@@ -72,6 +72,7 @@ impl Databases {
                 superseded: true,
             };
             self.promotions.set(cluster, Some(record));
+            self.role_changes += 1;
         }
     }
 

@@ -34,7 +34,7 @@ fn verdict(servers: [Option<ReportedState>; 3], expires: i64) -> String {
         expires: at(expires),
     };
 
-    match crate::reopen(&snapshot(servers), &request(&op("abc")), &reopening) {
+    match crate::reopen(&snapshot(servers), &request(&op("abc")), &reopening, &[]) {
         ReopenVerdict::Go(plan) => format!("reconnect {:?}", plan.replicas),
         ReopenVerdict::Already => "already".to_owned(),
         ReopenVerdict::Refuse(why) => why,

@@ -164,6 +164,16 @@ impl Engine {
         self.owe(origin, owed);
     }
 
+    /// Opens an obligation to fence a writer that a promotion by hand has replaced. It belongs to no
+    /// execution either.
+    pub fn fence_after_promotion_by_hand(&mut self, owed: Owed) {
+        let origin = Subject::Stage {
+            execution: ExecutionId("manual".to_owned()),
+            stage: "promote".to_owned(),
+        };
+        self.owe(origin, owed);
+    }
+
     /// Whether an obligation reopens the writer of a cluster, or is about to be recorded.
     pub fn is_reopening(&self, cluster: &str) -> bool {
         let pending = self.pending_obligations.iter().map(|owes| &owes.owed);

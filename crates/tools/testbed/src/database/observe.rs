@@ -15,7 +15,7 @@ use super::log::Product;
 use super::server::{Connection, Power, Privileged};
 
 /// PostgreSQL's system identifier.
-const SYSTEM: u64 = 7;
+pub(crate) const SYSTEM: u64 = 7;
 
 /// The wall clock at a time of the model.
 pub(crate) fn wall(seconds: u64) -> Timestamp {
@@ -55,6 +55,7 @@ impl Cluster {
             stuck: None,
             guarded: self.has_guards,
             serves_clients: false,
+            guarded_logs: Vec::new(),
         })
     }
 

@@ -207,6 +207,11 @@ impl<P: Transport> ServerSession for Session<P> {
         .await
     }
 
+    /// The servers of an installation never lose the end of their log.
+    async fn syncs_commits(&mut self, _: Task<'_, P>) -> bool {
+        true
+    }
+
     async fn lock(&mut self, task: Task<'_, P>) -> CallResult<()> {
         task.agents
             .lock(&self.link, task.call.token, task.statement())

@@ -12,21 +12,19 @@ mod on_call;
 mod play;
 mod scenario;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use self::scenario::{Episode, Scenario};
 #[cfg(doc)]
 use crate::installation::Installation;
-use crate::installation::{Circumstance, Rule, Violation};
+use crate::installation::{Rule, Violation};
 
 /// The result of a history.
 #[derive(Clone, Debug, Default)]
 pub struct Played {
     /// The first rule that was broken.
     pub violation: Option<Violation>,
-    /// Those of the last episode that was played.
-    pub circumstances: BTreeSet<Circumstance>,
     /// The time line, from the first episode on.
     pub story: Vec<String>,
     /// How often each situation was reached.

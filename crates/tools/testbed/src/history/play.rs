@@ -70,7 +70,6 @@ pub(super) fn play(scenario: &Scenario) -> Played {
         .err();
     Played {
         violation,
-        circumstances: history.it.circumstances,
         story: history.it.story,
         reached: history.it.reached,
     }
@@ -124,7 +123,6 @@ impl<'a> History<'a> {
 
     fn play(&mut self, episode: &Episode) -> Result<(), Violation> {
         let home = self.it.writer();
-        self.it.circumstances.clear();
         self.it
             .note(format_args!("EPISODE: the primary is in {}", REGIONS[home]));
         if episode.ends_cooldown && self.may_be_cooling_down {

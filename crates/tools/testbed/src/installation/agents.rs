@@ -338,6 +338,11 @@ impl<'a> Platform for Agents<'a> {
                 let note = format!("the leader has lifted the bar of {region}");
                 self.process.post(move |it| it.note(note));
             }
+            AttemptProgress::Recorded(change) => {
+                let writer = change.to.as_ref().map_or("nobody", |it| &it.region);
+                let note = format!("the leader has recorded {writer} as the primary");
+                self.process.post(move |it| it.note(note));
+            }
             AttemptProgress::BarsRebuilt { .. } => self.process.post(|it| {
                 it.note("the leader has rebuilt the bars");
                 it.reach("the bars are rebuilt");

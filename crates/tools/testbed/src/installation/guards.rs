@@ -4,17 +4,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use pointsman_base::{Failure, Mono, TimeLimit};
-use pointsman_etcd_protocol::{EtcdAnswer, EtcdError};
+use pointsman_etcd_protocol::{ConnectionChoice, EtcdAnswer, EtcdError};
 use pointsman_guard::{
     ASK_MAX, Guard, GuardOutput, GuardPredecessor, GuardRequestId, GuardTerms, GuardedRole,
     ServerActivity, ServerEnding, ServerPlacement, ServerSighting,
 };
-use pointsman_store_protocol::guards::{GuardStop, of_region};
+use pointsman_store_protocol::guards::{GuardStop, GuardedLog, of_region};
 
 use super::layout::{REGIONS, SITES};
 use super::network::Node;
 use super::process::{Drift, Process, ProcessId, Reply};
 use super::{Fault, Installation, Moment};
+use crate::database::observe::SYSTEM;
 use crate::faulty_store::PREFIX;
 
 /// The settings of the guard's unit, and the default of `--stops-within`.
@@ -40,6 +41,8 @@ pub(super) struct GuardUnit {
     running: Option<Running>,
     /// The marker in the runtime directory: the end of the guard does not stop the server.
     is_disarmed: bool,
+    /// The link there: the server starts only as a standby.
+    pub refuses_primary: bool,
     /// The note in the runtime directory.
     permitted_until: Option<Mono>,
     last_stop: Option<GuardStop>,
@@ -63,11 +66,13 @@ struct Running {
 #[derive(PartialEq)]
 enum Purpose {
     Etcd,
+    Position,
     Sites,
 }
 
 enum Answer {
     Etcd(GuardRequestId, Result<EtcdAnswer, EtcdError>),
+    Position,
     /// The time of the question, if all sites are alone.
     Sites(Option<Mono>),
 }
@@ -97,6 +102,10 @@ impl Installation {
         let terms = GuardTerms {
             store_prefix: PREFIX.to_owned(),
             region_prefix: of_region(PREFIX, "db", REGIONS[region]),
+            cluster: "db".to_owned(),
+            region: REGIONS[region].to_owned(),
+            address: None,
+            starts_read_only: self.conditions.is_mariadb,
             name: "server".to_owned(),
             members: SITES.len(),
             lease: self.guard_lease(),
@@ -121,6 +130,7 @@ impl Installation {
         };
         let unit = &mut self.hosts[region].guard;
         unit.started_at = self.now;
+        unit.refuses_primary = false;
         let predecessor = GuardPredecessor {
             is_armed: !unit.is_disarmed,
             permitted_until: unit.permitted_until.take(),
@@ -161,6 +171,31 @@ impl Installation {
         } else {
             GuardedRole::Writer
         }
+    }
+
+    /// The end of the log of a server that runs as a primary.
+    fn guarded_log(&self, region: usize) -> Option<GuardedLog> {
+        let server = &self.cluster.servers[region];
+        let is_mariadb = self.conditions.is_mariadb;
+        let is_writer = if is_mariadb {
+            !server.is_read_only
+        } else {
+            server.is_primary()
+        };
+        if !is_writer
+            || !self.is_server_responding(region)
+            || self.has(Fault::GuardMisplaced(region))
+        {
+            return None;
+        }
+
+        let gtids = is_mariadb.then(|| server.log.end().gtid_set(server.product).to_string());
+        Some(GuardedLog {
+            system: if is_mariadb { 0 } else { SYSTEM },
+            timeline: if is_mariadb { 0 } else { server.timeline() },
+            position: server.position(),
+            gtids,
+        })
     }
 
     /// Lets the guard see its server as it is now.
@@ -266,6 +301,7 @@ impl Installation {
         input: impl FnOnce(&mut Self) + 'static,
     ) {
         let is_frozen = self.is_guard_frozen(region);
+        let log = self.guarded_log(region);
         let Some(role) = self.hosts[region].guard.running.as_ref().map(|running| {
             let now = running.process.drift.read(self.now).mono;
             self.role(region, Some(running.role.clone()), now)
@@ -289,6 +325,10 @@ impl Installation {
 
         running.role = role.clone();
         running.guard.set_role(role);
+        if let Some(log) = log {
+            let now = running.process.drift.read(self.now);
+            running.guard.set_log(log, now.wall, now.mono);
+        }
         input(self);
         while self.run_guard(region) {}
     }
@@ -310,7 +350,7 @@ impl Installation {
                         .entry("a primary continues because no site reaches etcd")
                         .or_default() += 1;
                 }
-                Answer::Sites(None) => {}
+                Answer::Sites(None) | Answer::Position => {}
             }
         }
         if guard.poll_timeout(now) <= now {
@@ -345,6 +385,13 @@ impl Installation {
                     Answer::Etcd(id, shared.ask_etcd(connection, request).await)
                 });
             }
+            GuardOutput::Publish(request) => running.process.spawn(Purpose::Position, async move {
+                let _ = shared
+                    .ask_etcd(ConnectionChoice::KeptForWrite, request)
+                    .await;
+                Answer::Position
+            }),
+            GuardOutput::RefusePrimary(refuses) => unit.refuses_primary = refuses,
             GuardOutput::CancelRequests => {
                 running.process.abort(|purpose| *purpose == Purpose::Etcd);
             }

@@ -186,6 +186,18 @@ impl Installation {
         }
 
         self.hosts[region].wants_server = false;
+        let has_condition =
+            self.hosts[region].guard.refuses_primary && !self.conditions.has_released_units;
+        if has_condition && !self.is_standby(region) {
+            self.note(format_args!(
+                "the start of the primary in {} is refused",
+                REGIONS[region]
+            ));
+            self.reach("the record keeps a primary from starting");
+            self.hosts[region].ending = Some(ServerEnding::Failure);
+            return self.report_placement(region);
+        }
+
         self.change_server(
             region,
             Unit::Starting,

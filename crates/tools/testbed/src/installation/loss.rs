@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::network::Node;
-use super::{Circumstance, Fault, Installation};
+use super::{Fault, Installation};
 
 /// How long a guard without etcd lets its writer run: `failover_after` + 3 s.
 const GUARD_STOPS_AFTER: Duration = Duration::from_secs(13);
@@ -37,23 +37,6 @@ impl Installation {
 
         let since = self.hosts[region].cut_off_since.unwrap_or(self.now);
         self.hosts[region].cut_off_since = (sites.is_empty() && !is_guard_heard).then_some(since);
-
-        // A site in the writer's own region can be lost with it, and with what it has seen.
-        let layout = self.conditions.layout;
-        let is_hidden = sites.iter().all(|site| site.region(layout) == Some(region));
-        if is_hidden && is_guard_heard && self.can_commit(region) && !self.shows_work(region) {
-            self.circumstances
-                .insert(Circumstance::HiddenWithoutEvidence);
-        }
-    }
-
-    /// Whether a region's guard reports its server's state, and all sites can check its application.
-    fn shows_work(&self, region: usize) -> bool {
-        let checks_application = |site| self.are_linked(Node::Site(site), Node::Web(region));
-        !self.conditions.has_released_units
-            && !self.has(Fault::Throttled(region))
-            && !self.has(Fault::Mistyped(region))
-            && (0..self.sites.len()).all(checks_application)
     }
 
     /// The sites on the side of etcd's quorum that reach a host. While no site reaches etcd, every

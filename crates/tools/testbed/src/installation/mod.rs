@@ -11,6 +11,7 @@
 //! know only those models, and are checked after every event.
 
 mod agents;
+mod by_hand;
 mod channels;
 mod clients;
 mod cloud;
@@ -36,6 +37,7 @@ use fastrand::Rng;
 use pointsman_base::Mono;
 use pointsman_workflow::Call;
 
+pub use self::by_hand::DataSnapshot;
 pub use self::channels::CHAT;
 pub use self::cloud::Cloud;
 pub use self::faults::{Direction, Fault, Moment, Partition};
@@ -43,7 +45,7 @@ pub use self::layout::{
     CONFIGURATION, Conditions, EU, FRA, LON, Layout, NYC, REGIONS, SITES, US, WORKFLOW, load, setup,
 };
 pub use self::network::Node;
-pub use self::safety::{Circumstance, Rule, Violation};
+pub use self::safety::{Rule, Violation};
 
 use self::clients::Clients;
 use self::etcd::Etcd;
@@ -80,8 +82,6 @@ pub struct Installation {
     pub heartbeat_senders: BTreeSet<usize>,
     /// How often each situation was reached.
     pub reached: BTreeMap<&'static str, u64>,
-    /// What has happened since this was last cleared, and may explain a broken rule.
-    pub circumstances: BTreeSet<Circumstance>,
 
     conditions: Conditions,
     configuration: String,
@@ -136,7 +136,6 @@ impl Installation {
             cloud: Cloud::default(),
             heartbeat_senders: BTreeSet::new(),
             reached: BTreeMap::new(),
-            circumstances: BTreeSet::new(),
             queue: BTreeMap::new(),
             planned: 0,
             faults: Vec::new(),

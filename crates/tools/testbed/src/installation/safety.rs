@@ -70,14 +70,6 @@ pub enum Rule {
     NoPanic,
 }
 
-/// A fact of the simulated world by which a test recognises a known failure. No rule reads it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Circumstance {
-    /// A writer has worked while it reached etcd but no site outside its region. Its guard has
-    /// reported no state, or a site could not check its application.
-    HiddenWithoutEvidence,
-}
-
 /// A broken rule.
 #[derive(Clone, Debug)]
 pub struct Violation {
@@ -294,6 +286,12 @@ impl Installation {
         });
         self.safety.accepts_two_writers = false;
         self.safety.writer = 1 - region;
+    }
+
+    pub(super) fn note_promotion_by_hand(&mut self, region: usize) {
+        self.safety.accepts_two_writers = self.is_open(1 - region);
+        self.safety.writer = region;
+        self.safety.is_ordered = true;
     }
 
     pub(super) fn accept_cloud_promotion(&mut self) {

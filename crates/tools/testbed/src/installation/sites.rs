@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_attempt::{
-    Task, lift_unneeded_bar, perform, prepare, read_fence_records, read_fences, readiness,
-    readiness_time_limit, reopen, unknown,
+    Task, change_record, lift_unneeded_bar, perform, prepare, read_fence_records, read_fences,
+    readiness, readiness_time_limit, reopen, unknown,
 };
 use pointsman_base::{Mono, Now, TimeLimit};
 use pointsman_cluster::Linearizable;
@@ -128,6 +128,14 @@ impl Running {
         self.site.daemon.store_log_positions(false, now);
         for chore in self.site.daemon.take_database_chores(now) {
             self.begin_chore(chore);
+        }
+        for change in self.site.daemon.take_record_changes(now) {
+            let site = self.site.daemon.setup().config.site.name.clone();
+            self.spawn(Purpose::Chore, async move |agents| {
+                // The daemon decides again after a failure.
+                let _ = change_record(agents, &change, &site).await;
+                Finished::Chore
+            });
         }
 
         if !self

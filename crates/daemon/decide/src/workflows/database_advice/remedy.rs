@@ -80,6 +80,7 @@ impl Adviser<'_> {
             }
             Problem::SeveralWriters(writers) => self.keep_one_writer(writers),
             Problem::ReplacedWriter(server) => self.accept_replaced_writer(*server),
+            Problem::UnrecordedWriter(server, recorded) => self.record_writer(*server, recorded),
             Problem::MisdirectedClients(routes) => self.redirect_clients(routes),
             Problem::UnreachableWriter => Remedy::advice_only(
                 "A standby is still connected to the primary, so no failover starts. \
@@ -95,6 +96,17 @@ impl Adviser<'_> {
             ),
             Problem::UnfencedServers(servers) => self.resolve_fence(servers),
         }
+    }
+
+    fn record_writer(&self, server: usize, recorded: &str) -> Remedy {
+        let region = self.database.region_of(server);
+        Remedy::advice_only(format!(
+            "Pointsman accepts a promotion by hand once the old primary's guard reports a stop or \
+             loses its lease, unless both servers have accepted writes. Until then, {region} cannot \
+             start again as a primary. If this lasts, stop one of the two servers. To keep {region}, \
+             stop {recorded}, and run `pointsman guard {} {region} --forget`.",
+            self.database.scope.op.cluster
+        ))
     }
 
     fn move_guard(&self, server: usize) -> Remedy {

@@ -293,6 +293,13 @@ impl ServerSession for Node {
         }
     }
 
+    async fn syncs_commits(&mut self, task: Task<'_>) -> bool {
+        let settings = settings::Settings::of(self, task).await;
+        settings.is_ok_and(|it| {
+            it.is("sync_binlog", "1") && it.is("innodb_flush_log_at_trx_commit", "1")
+        })
+    }
+
     async fn assume_role(&mut self, task: Task<'_>, expects_standby: bool) -> Option<String> {
         role::assume(self, task, expects_standby).await
     }

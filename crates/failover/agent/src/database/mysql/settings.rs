@@ -14,7 +14,7 @@ const QUESTION: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin',
      'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
      'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', \
      'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', 'transaction_read_only', \
-     'tx_read_only')";
+     'tx_read_only', 'sync_binlog', 'innodb_flush_log_at_trx_commit')";
 /// A commit that waits longer than this for a missing standby counts as hanging.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
