@@ -34,12 +34,6 @@ class KnownFailure:
 
 KNOWN_FAILURES = [
     KnownFailure(
-        "a second writer is not paged while the first is out of sight",
-        {Rule.UNPAGED_WRITERS},
-        {Kind.PROMOTION_BY_HAND},
-        needs_overlap=True,
-    ),
-    KnownFailure(
         "a standby that has diverged after a restore can crash at its promotion, and no incident offers a remedy",
         {Rule.NOT_PROTECTED},
         {Kind.RESTORE},

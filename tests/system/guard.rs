@@ -6,6 +6,7 @@ mod installed;
 mod partition;
 mod prepared;
 mod returned;
+mod roles;
 mod standby;
 
 use std::path::Path;

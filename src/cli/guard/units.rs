@@ -56,6 +56,10 @@ impl GuardUnit {
         Path::new("/run").join(&self.0).join(MARKER)
     }
 
+    fn start_condition(&self) -> PathBuf {
+        self.marker().with_file_name(START_CONDITION)
+    }
+
     /// The name of the two units that start the server for the guard, without the suffix.
     fn starter(&self) -> String {
         format!("{}-start", self.0)
@@ -104,7 +108,7 @@ impl GuardUnit {
                 .collect::<Vec<_>>()
                 .join(" "),
             directory = self.0,
-            condition = START_CONDITION,
+            condition = self.start_condition().display(),
             starter = self.starter(),
             exit_file = self.exit_file(),
             marker = self.marker().display(),
@@ -119,7 +123,7 @@ impl GuardUnit {
             include_str!("server.conf"),
             cluster = plain(cluster),
             region = plain(region),
-            condition = self.marker().with_file_name(START_CONDITION).display(),
+            condition = self.start_condition().display(),
             guard = self.name(),
             exit_file = self.exit_file()
         )

@@ -10,7 +10,7 @@ use super::{EU, GUARD, PATIENCE, SERVER, SITE, US, configure};
 use crate::common::daemon::{BINARY, Daemon};
 use crate::common::etcd::Etcd;
 use crate::common::mysql_pair::{Kind, Server};
-use crate::common::net::Net;
+use crate::common::net::{Host, Net};
 use crate::common::postgres::{Postgres, command, give_away};
 use crate::common::systemd::Systemd;
 use crate::common::{Program, until};
@@ -24,6 +24,7 @@ const STARTER: &str = "pointsman-test-guard-start";
 
 struct Trial<'a> {
     systemd: Systemd,
+    site: Host,
     etcd: &'a Etcd,
     daemon: &'a Daemon,
 }
@@ -52,6 +53,9 @@ impl<'a> Trial<'a> {
                 ("{user}", "root"),
                 ("{directory}", "guard"),
                 ("{marker}", "%t/guard/withdrawn"),
+                ("{condition}", "%t/guard/needs"),
+                ("{cluster}", "shop-db"),
+                ("{region}", "eu"),
                 ("{watchdog}", "3"),
                 ("{stop_timeout}", "2"),
                 ("{starter}", STARTER),
@@ -98,6 +102,7 @@ impl<'a> Trial<'a> {
 
         let trial = Self {
             systemd: Systemd::start(&net.host(EU), &units),
+            site: net.host(SITE),
             etcd,
             daemon,
         };
@@ -148,6 +153,12 @@ impl<'a> Trial<'a> {
             self.report()
                 .contains(&format!(r#""condition":"{condition}""#))
         });
+    }
+
+    /// The JSON value of a key; null if it is missing.
+    fn value(&self, key: &str) -> serde_json::Value {
+        let (_, text) = self.etcd.ctl(0, &["get", "--print-value-only", key]);
+        serde_json::from_str(&text).unwrap_or_default()
     }
 
     fn report(&self) -> String {
@@ -288,6 +299,72 @@ fn a_guard_restarts_only_a_crashed_postgresql_and_confirms_the_stop_of_a_barred_
         trial.move_into_unit(eu);
         trial.crash_and_stop();
         trial.bar();
+    });
+}
+
+#[test]
+fn a_guard_publishes_the_end_of_postgresqls_log() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        trial.move_into_unit(eu);
+        let system = eu.sql("SELECT system_identifier FROM pg_control_system()");
+
+        // The checkpoints recycle segments, which then have the content of earlier positions.
+        eu.sql("CREATE TABLE filler (text text)");
+        for _ in 0..3 {
+            eu.sql("SELECT pg_switch_wal()");
+            eu.sql("CHECKPOINT");
+            eu.sql("INSERT INTO filler SELECT repeat('x', 100) FROM generate_series(1, 500)");
+
+            until("the position of the last commit", PATIENCE, || {
+                let log = trial.value(&trial.key("position/server"))["log"].clone();
+                let flushed = eu.sql("SELECT pg_current_wal_flush_lsn() - '0/0'");
+
+                // A record can end with zeros, which the guard cannot tell from unused space.
+                let flushed: u64 = flushed.parse().unwrap();
+                let position = log["position"].as_u64().unwrap_or_default();
+                (flushed - 64..=flushed).contains(&position)
+                    && log["system"].to_string() == system
+                    && log["timeline"] == 1
+            });
+        }
+    });
+}
+
+#[test]
+fn a_primary_that_the_record_does_not_name_starts_only_after_forget() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        trial.move_into_unit(eu);
+        let key = format!("{}writers/shop-db", super::store(trial.etcd).prefix);
+        until("the first record", PATIENCE, || {
+            trial.value(&key)["region"] == "eu"
+        });
+
+        trial.ctl(&["stop", "--no-block", SERVER]);
+        trial.signal_server("INT");
+        trial.until_reported("stopped");
+
+        let mut record = trial.value(&key);
+        record["region"] = "us".into();
+        assert!(trial.etcd.ctl(0, &["put", &key, &record.to_string()]).0);
+        std::thread::sleep(Duration::from_secs(5));
+        assert!(!trial.systemd.ctl(&["start", SERVER]).0, "it has started");
+
+        // A new process of the guard, as after a boot, does not become ready.
+        trial.ctl(&["restart", "--no-block", GUARD]);
+        until("the guard to name the recorded primary", PATIENCE, || {
+            let status = trial.ctl(&["show", "--property=StatusText", GUARD]);
+            status.contains("the primary of `shop-db` is in us")
+        });
+        assert_eq!(trial.systemd.state(GUARD), "activating");
+
+        let forgotten = trial
+            .site
+            .run(|| trial.daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
+        assert!(forgotten.succeeded(), "{forgotten}");
+        trial.ctl(&["start", SERVER]);
+        until("the record to follow", PATIENCE, || {
+            trial.value(&key)["region"] == "eu"
+        });
     });
 }
 

@@ -97,10 +97,15 @@ impl GuardKeys {
             .retain(|_, at| now.since(*at) < FORGOTTEN_FOR);
 
         if let Some(cluster) = key.strip_prefix(guards::WRITERS) {
-            // The first value of a connection is no change.
+            // An order ends when another region is recorded. The first value of a connection is no
+            // change.
             if self.texts.contains_key(key) {
                 let prefix = guards::of_cluster("", cluster);
-                self.forgotten.retain(|key, _| !key.starts_with(&prefix));
+                let fulfilled = text
+                    .and_then(from_json::<WriterRecord>)
+                    .map(|record| guards::of_region("", cluster, &record.region) + guards::ALLOWED);
+                self.forgotten
+                    .retain(|key, _| !key.starts_with(&prefix) || fulfilled.as_ref() == Some(key));
             }
         } else if text.is_some() && key.splitn(4, '/').nth(3) == Some(guards::ALLOWED) {
             self.forgotten.insert(key.to_owned(), now);

@@ -192,6 +192,7 @@ mod tests {
                 write: 1,
                 next: 1,
             },
+            None,
             NOW.wall,
         )]);
         content

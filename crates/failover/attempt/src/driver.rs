@@ -18,6 +18,7 @@ mod waits;
 use std::time::Duration;
 
 use pointsman_base::{Late, Timestamp};
+use pointsman_guard::StoredGuards;
 use pointsman_promotion::{ReportedState, Request, RequestTerms, ServerId, Step};
 use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, RetryAdvice, TookOver};
 
@@ -98,6 +99,8 @@ struct Attempt<'a, S: ServerSession> {
     fenced: Vec<(ServerId, ReportedState)>,
     /// The position in the log at which the new writer took over.
     took_over: Option<TookOver>,
+    /// The guards in the new writer's region, as they were when it was last opened.
+    own_guards: StoredGuards,
     barring: Barring,
     recording: Recording,
 }
@@ -130,6 +133,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             earlier_changes,
             fenced: Vec::new(),
             took_over: None,
+            own_guards: StoredGuards::default(),
             barring: Barring::default(),
             recording: Recording::default(),
         }

@@ -120,6 +120,9 @@ pub struct DatabaseContext {
     /// The region that this record has named when the call began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recorded_region: Option<String>,
+    /// The regions in which an operator has allowed a primary with `guard --forget`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub forgotten_regions: BTreeSet<String>,
     /// The regions that the sites agree to be unreachable.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unreachable_regions: BTreeSet<String>,

@@ -141,6 +141,7 @@ mod tests {
             _ => None,
         };
         let guard = VouchingGuard {
+            position: None,
             lease: Duration::from_secs(18),
             has_lease: letter != 'l',
             report: GuardReport {
@@ -152,6 +153,7 @@ mod tests {
         };
 
         GuardRoster {
+            is_forgotten: false,
             vouching: Vec::from_iter((!"w-".contains(letter)).then_some(guard)),
             withdrawal: (letter == 'w').then(|| "outside".to_owned()),
         }

@@ -1,26 +1,25 @@
 //! The guard as a state machine: it renews its lease, and decides whether the server may run.
 
 mod recording;
+mod renewing;
 
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
-use pointsman_etcd_protocol::{EtcdAnswer, EtcdError, EtcdErrorKind, EtcdRequest};
 use pointsman_store_protocol::guards::{GuardReport, GuardStop};
 
 use super::activity::{ServerActivity, ServerEnding};
-use super::exchange::{Exchange, Sent};
-use super::output::{GuardOutput, GuardRequestId};
+use super::exchange::Exchange;
+use super::output::GuardOutput;
 use super::patroni::{Member, PatroniCluster};
 use super::position::Positions;
-use super::reading;
 use super::recorded_writer::RecordedWriter;
 use super::renewal::{Leases, Next, Renewal, State};
 use super::restarts::Restarts;
 use super::role::{GuardedRole, ServerPlacement, ServerSighting};
 use super::rules::{Held, MAY_RUN, Verdict, judge, overdue_after, watchdog_at};
-use super::terms::{ASK_MAX, GuardTerms};
-use super::trust::{Permission, Trust};
+use super::terms::GuardTerms;
+use super::trust::Trust;
 
 /// How often to check the server's role and to notify systemd's watchdog.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -66,7 +65,7 @@ pub struct Guard {
     /// The service manager was told not to start the server as a primary.
     refuses_primary: bool,
     activity: Option<ServerActivity>,
-    /// When MySQL was last seen to be stopped on purpose.
+    /// Until when MySQL is known to accept no writes, because it was stopped on purpose.
     stopped_at: Mono,
     /// The role that the server or its files show.
     observed_role: GuardedRole,
@@ -276,40 +275,6 @@ impl Guard {
         self.advance(now);
     }
 
-    /// The result of [`GuardOutput::Send`].
-    pub fn handle_response(
-        &mut self,
-        id: GuardRequestId,
-        response: Result<EtcdAnswer, EtcdError>,
-        now: Mono,
-    ) {
-        let is_denied = matches!(&response, Err(error) if error.kind() == EtcdErrorKind::Permanent);
-        if is_denied
-            && matches!(self.phase, Phase::Reading { .. })
-            && self.recorded_writer.is_asked_for()
-        {
-            self.recorded_writer.note_denial(now);
-            self.begin_read(now);
-            return self.advance(now);
-        }
-
-        match (self.exchange.receive(id, response), &mut self.phase) {
-            (Some(Ok((answer, issued))), Phase::Reading { .. }) => {
-                self.begin_renewal(answer, issued, now);
-            }
-            (Some(Err(error)), Phase::Reading { .. }) => self.read_failed(error.into(), now),
-            (Some(result), Phase::Renewing { renewal, .. }) => {
-                let response = result
-                    .map(|(answer, _)| answer.response)
-                    .map_err(String::from);
-                let next = renewal.answered(&mut self.state, response);
-                self.continue_renewal(next, now);
-            }
-            _ => {}
-        }
-        self.advance(now);
-    }
-
     /// Sends the requests that are due, and checks the server.
     fn advance(&mut self, now: Mono) {
         self.update_role_and_report(now);
@@ -334,7 +299,7 @@ impl Guard {
     }
 
     fn update_role_and_report(&mut self, now: Mono) {
-        self.note_sign();
+        self.note_sign(now);
         let observed_role = self.role_of_stopped_reader(now);
 
         let state = &mut self.state;
@@ -368,7 +333,12 @@ impl Guard {
         let is_stopped = self.activity == Some(ServerActivity::Down(ServerEnding::Deliberate))
             && self.state.placement == ServerPlacement::Stopped;
         if is_stopped && self.state.may_have_started {
-            self.stopped_at = now;
+            // Nobody is promoted without a lease, so a later start under the bar is harmless too.
+            self.stopped_at = if self.state.has_handed_lease_back() {
+                now.max(self.state.held.latest)
+            } else {
+                now
+            };
             return GuardedRole::Reader;
         }
         GuardedRole::ReaderAt(seen_at.max(self.stopped_at))
@@ -565,169 +535,6 @@ impl Guard {
         let State { terms, held, .. } = &self.state;
         held.until
             .is_none_or(|until| until + terms.beat() + ASK_SITES_EVERY < now + terms.lease)
-    }
-
-    fn begin_read(&mut self, now: Mono) {
-        self.has_news = false;
-        self.recorded_writer.begin_read(now);
-        self.phase = Phase::Reading {
-            fails_at: now + ASK_MAX,
-        };
-
-        let sent = self.state.sent_at(now);
-        self.exchange
-            .send_repeatedly(self.read_request(sent), self.state.terms.members, sent);
-    }
-
-    fn read_request(&self, sent: Sent) -> EtcdRequest {
-        EtcdRequest::Transaction(reading::transaction(
-            &self.state.terms,
-            !sent.is_permitted(),
-            self.recorded_writer.is_asked_for(),
-        ))
-    }
-
-    fn repeat_if_overdue(&mut self, now: Mono) {
-        let overdue_after = self.overdue_after(now);
-        if self
-            .exchange
-            .repeats_at(overdue_after)
-            .is_none_or(|at| now < at)
-        {
-            return;
-        }
-
-        let sent = self.state.sent_at(now);
-        let request = match &self.phase {
-            Phase::Reading { .. } => Some(self.read_request(sent)),
-            Phase::Renewing { renewal, .. } => renewal.repeated_request(&self.state),
-            Phase::Pausing { .. } | Phase::Ended => None,
-        };
-        if let Some(request) = request {
-            self.exchange.repeat_if_due(&request, overdue_after, sent);
-        }
-    }
-
-    /// The attempts that are under way continue.
-    fn read_failed(&mut self, why: String, now: Mono) {
-        if self.state.held.is_leaving && self.may_leave() {
-            self.exchange.output(GuardOutput::RecordRemains(why));
-            return self.exit(Ok(()));
-        }
-
-        self.note_failure(why);
-        self.phase = Phase::Reading {
-            fails_at: now + ASK_MAX,
-        };
-    }
-
-    fn begin_renewal(&mut self, answer: EtcdAnswer, issued: Sent, now: Mono) {
-        let read = issued.delayed_by(answer.sent_after);
-        // A guard whose permission ran out before the read was sent must see the sites' reports,
-        // which this read did not ask for.
-        let lacks_reports = issued.is_permitted() && !read.is_permitted();
-        let done = match answer.response.done() {
-            Ok(done) if !lacks_reports => done,
-            _ => return self.begin_read(now),
-        };
-
-        let (stored, reading) = reading::interpret(&self.state.terms, &done);
-        self.follow_record(&reading, now);
-        self.positions.note_revision(reading.position.revision);
-
-        let mut permission = self.trust.judge(&reading, read.is_permitted(), now);
-        if permission == Permission::Granted
-            && let Some(why) = self.refusal_of_first_start()
-        {
-            permission = Permission::Refused(why);
-        }
-
-        self.state.note_leases(&stored);
-        let (renewal, next) = Renewal::begin(&mut self.state, stored, read, permission);
-        self.phase = Phase::Renewing {
-            renewal: Box::new(renewal),
-            fails_at: now + ASK_MAX,
-            is_last: self.state.held.is_leaving,
-        };
-        self.continue_renewal(next, now);
-    }
-
-    fn continue_renewal(&mut self, next: Next, now: Mono) {
-        let sent = self.state.sent_at(now);
-        match next {
-            Next::Send(request) => self.exchange.send_once(request, sent),
-            Next::KeepAlive(lease) => {
-                self.exchange.send_repeatedly(
-                    EtcdRequest::Renew(lease),
-                    self.state.terms.members,
-                    sent,
-                );
-            }
-            Next::StartWatchdogAndArm => {
-                self.state.may_have_started = true;
-                self.report(true, MAY_RUN.to_owned(), now);
-                self.exchange.output(GuardOutput::Arm(true));
-            }
-            Next::Arm(is_armed) => self.exchange.output(GuardOutput::Arm(is_armed)),
-            Next::Done(result) => self.end_renewal(result, now),
-        }
-    }
-
-    fn end_renewal(&mut self, result: Result<Permission, String>, now: Mono) {
-        let Phase::Renewing {
-            renewal, is_last, ..
-        } = &self.phase
-        else {
-            return;
-        };
-        let read_at = renewal.read_at();
-        let is_last = *is_last;
-        self.exchange.cancel();
-        if result == Ok(Permission::Granted) && !is_last {
-            self.publish_position(now);
-        }
-
-        if is_last && self.may_leave() {
-            if let Err(why) = result {
-                self.exchange.output(GuardOutput::RecordRemains(why));
-            }
-            return self.exit(Ok(()));
-        }
-
-        let terms = &self.state.terms;
-        let pause = match &result {
-            // The guard was asked to stop during this renewal, and the next one withdraws.
-            _ if self.state.held.is_leaving && !is_last => Duration::ZERO,
-            // Without a permission, each read includes the sites' large reports, and a bar can last
-            // for months.
-            Ok(Permission::Barred(_) | Permission::Refused(_))
-                if !is_last && !self.state.held.has_earlier_lease =>
-            {
-                terms.idle_beat()
-            }
-            Ok(_) => terms.beat(),
-            Err(_) => self.overdue_after(now),
-        };
-        self.phase = Phase::Pausing {
-            until: read_at + pause,
-        };
-
-        if result == Ok(Permission::Granted) {
-            self.patroni = PatroniCluster::default();
-        }
-        match result {
-            Ok(permission) => self
-                .state
-                .held
-                .note_permission(permission, read_at + terms.lease),
-            Err(why) => self.note_failure(why),
-        }
-    }
-
-    fn note_failure(&mut self, why: String) {
-        self.trust.interrupt();
-        self.state.held.doubt = None;
-        self.state.held.trouble = Some(why);
     }
 
     /// A guard that cannot withdraw stays, because its end would stop the server.

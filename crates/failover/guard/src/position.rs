@@ -78,6 +78,11 @@ impl Positions {
         };
     }
 
+    /// Whether the server was last seen to run as a standby, or read-only.
+    pub fn is_reader(&self) -> bool {
+        self.is_reader
+    }
+
     pub fn note_log(&mut self, log: GuardedLog, at: Timestamp, now: Mono) {
         if self.tenure != Tenure::Open || self.log.as_ref() == Some(&log) {
             return;

@@ -15,6 +15,10 @@ use super::trust::{Doubt, Reading};
 /// Time between two tries to read a record that the guard's role in etcd does not cover.
 const RETRY_DENIED_AFTER: Duration = Duration::from_secs(30);
 
+/// For this long after its promotion, a server may restart although the record does not name it.
+/// The record follows a promotion by hand only once the sites have seen the new primary.
+const FOLLOWS_PROMOTION_WITHIN: Duration = Duration::from_secs(30);
+
 /// What one guard process knows of the record.
 #[derive(Debug, Default)]
 pub(super) struct RecordedWriter {
@@ -30,6 +34,8 @@ pub(super) struct RecordedWriter {
     denied_at: Option<Mono>,
     /// The read that is under way includes the record.
     is_asked_for: bool,
+    /// When the running server became a primary, unless the record has changed since.
+    promoted_at: Option<Mono>,
 }
 
 impl RecordedWriter {
@@ -65,6 +71,8 @@ impl RecordedWriter {
     pub fn note_reading(&mut self, reading: &Reading, now: Mono) {
         self.is_overridden = reading.overridden;
         self.is_maintained = reading.has_series;
+        self.promoted_at
+            .take_if(|at| now.since(*at) >= FOLLOWS_PROMOTION_WITHIN);
         if !self.is_asked_for {
             return;
         }
@@ -72,9 +80,15 @@ impl RecordedWriter {
 
         // A guard that holds its permission does not read the sites' reports.
         let is_doubted = !matches!(reading.doubt, None | Some(Doubt::NoSite));
-        if !is_doubted && now >= self.doubted_until {
+        if !is_doubted && now >= self.doubted_until && self.trusted != reading.record {
             self.trusted.clone_from(&reading.record);
+            self.promoted_at = None;
         }
+    }
+
+    /// The server has changed from a standby to a primary while it ran.
+    pub fn note_promotion(&mut self, now: Mono) {
+        self.promoted_at = Some(now);
     }
 
     /// The record, if it names another server.
@@ -86,7 +100,7 @@ impl RecordedWriter {
 
     /// Why the server may not start as a primary; `None` if it may.
     pub fn refusal(&self, terms: &GuardTerms) -> Option<String> {
-        if terms.starts_read_only {
+        if terms.starts_read_only || self.promoted_at.is_some() {
             return None;
         }
 

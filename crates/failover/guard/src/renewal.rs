@@ -39,13 +39,20 @@ pub(super) struct Leases {
     /// The lease that only shows that the guard of a barred server still reaches etcd. No promotion
     /// waits for it.
     presence: Option<i64>,
+    /// The last read has shown a writer's lease of this process or of an earlier one.
+    is_stored: bool,
 }
 
 impl State {
     /// Records whether etcd still has the lease of an earlier process.
     pub fn note_leases(&mut self, stored: &StoredGuards) {
-        self.held.has_earlier_lease =
-            self.leases.writer.is_none() && stored.leases.contains_key(&self.terms.name);
+        self.leases.is_stored = stored.leases.contains_key(&self.terms.name);
+        self.held.has_earlier_lease = self.leases.writer.is_none() && self.leases.is_stored;
+    }
+
+    /// Whether the region is barred, and etcd has no lease of this guard any more.
+    pub fn has_handed_lease_back(&self) -> bool {
+        self.held.barred.is_some() && !self.leases.is_stored
     }
 
     /// The circumstances of a request that is sent now.

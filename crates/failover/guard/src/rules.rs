@@ -247,6 +247,10 @@ mod tests {
     fn the_watchdog_allows_every_pause_after_which_the_writer_still_stops_in_time() {
         let second = |seconds| Mono(Duration::from_secs(seconds));
         let terms = GuardTerms {
+            cluster: String::new(),
+            region: String::new(),
+            address: None,
+            starts_read_only: false,
             store_prefix: String::new(),
             region_prefix: String::new(),
             name: "server".to_owned(),

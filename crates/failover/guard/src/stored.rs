@@ -292,6 +292,8 @@ mod tests {
     fn the_guard_of_a_barred_standby_only_has_to_be_present() {
         let name = || "server".to_owned();
         let record = GuardRecord {
+            publishes_position: false,
+            is_record_denied: false,
             lease: 20,
             can_withdraw: true,
             shows_presence: true,

@@ -226,6 +226,8 @@ mod tests {
 
     fn at(revision: i64, head: i64) -> Reading {
         Reading {
+            has_series: false,
+            record: None,
             position: Position { revision, head },
             bar: None,
             doubt: None,
@@ -268,6 +270,7 @@ mod tests {
             let permission = trust.judge(reading, permitted, Mono(Duration::from_secs(4 * nth)));
             permitted = permission == Permission::Granted;
             match permission {
+                Permission::Refused(_) => unreachable!("the record is judged elsewhere"),
                 Permission::Granted => 'g',
                 Permission::Barred(_) => 'b',
                 Permission::Withheld(_) => 'w',

@@ -241,6 +241,16 @@ fn why_obligation_spares(
         ));
     }
 
+    // The successor is gone, and an operator has chosen this server instead.
+    let op = case.op();
+    let is_chosen = op.context.forgotten_regions.contains(case.region(id)) && owed.within.is_none();
+    if is_chosen && other_primary.is_none() && op.sighted_writers.is_empty() {
+        return Some(format!(
+            "{name} was not fenced, because `pointsman guard --forget` has allowed it to be the \
+             primary, and no other primary answers"
+        ));
+    }
+
     // Somebody has undone the fence, perhaps because the successor has failed. Restoring the fence
     // could then leave the cluster without a writer.
     let successor_accepts_writes = other_primary.is_some_and(|(_, other)| {

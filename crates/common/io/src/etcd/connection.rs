@@ -135,14 +135,17 @@ impl Connection {
         tokio::time::sleep(STAGGER * u32::try_from(member).unwrap_or(u32::MAX)).await;
 
         let url = self.store.endpoints[member].as_str().trim_end_matches('/');
-        let named = |why| EtcdError::other(format!("{url}: {why}"));
-        let client = Client::dial(&self.store, url).await.map_err(named)?;
+        let client = Client::dial(&self.store, url)
+            .await
+            .map_err(|why| EtcdError::other(format!("{url}: {why}")))?;
         let client = client.with_token(self.kept().token.clone());
 
         let sent = self
             .send_over(MemberClient { member, client }, request, began)
             .await;
-        sent.map_err(named)
+
+        // The kind must survive, because a guard asks for fewer keys if etcd denies a read.
+        sent.map_err(|error| EtcdError::reported(format!("{url}: {error}")))
     }
 
     /// Sends a request. Logs in only if there is no token yet, or the member rejects it.

@@ -152,10 +152,26 @@ pub(crate) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKi
         None => "no workflow moves this database any more".to_owned(),
         Some(database) => all_roles(database),
     };
+
+    // One of two primaries may only have stopped, which is no all-clear.
+    let warning = if database.is_some_and(may_have_second_writer) {
+        " It may still have a second primary: see `pointsman status`."
+    } else {
+        ""
+    };
     format!(
-        "The alert {} for `{cluster}` is resolved: {state}.",
+        "The alert {} for `{cluster}` is resolved: {state}.{warning}",
         kind.as_str()
     )
+}
+
+fn may_have_second_writer(database: &Database) -> bool {
+    let alerts = &database.alerts;
+    alerts.is_present(AlertKind::SeveralWriters)
+        || matches!(
+            alerts.present(AlertKind::UnfencedServers),
+            Some((Problem::UnrecordedWriter(..), _))
+        )
 }
 
 /// A server that a promotion has replaced accepts writes again.

@@ -46,6 +46,16 @@ pub(crate) fn add_record(storage: &Storage, op: &mut DatabaseOp) {
     {
         op.context.record_series = sites.record_series();
         op.context.recorded_region = sites.writer_record(&op.cluster).map(|it| it.region);
+
+        // Only a change of the record ends such an order.
+        if op.context.recorded_region.is_some() {
+            for node in &op.nodes {
+                let roster = sites.guard_roster(&op.cluster, &node.region);
+                if roster.is_some_and(|it| it.is_forgotten) {
+                    op.context.forgotten_regions.insert(node.region.clone());
+                }
+            }
+        }
     }
 }
 

@@ -214,6 +214,8 @@ pub async fn forget(store: &EtcdStore, cluster: &str, region: &str) -> Result<St
         )
     });
     Ok(format!(
-        "etcd knows of no guard of {cluster} in {region} any more{were}{barred}"
+        "etcd knows of no guard of {cluster} in {region} any more{were}{barred}. During the next {} s, \
+         a server there may start as the primary",
+        ALLOWED_FOR.as_secs()
     ))
 }

@@ -37,14 +37,17 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
     pub(super) async fn allow_writer(&mut self) -> CallResult<()> {
         let task = self.task;
         let guards = ClusterGuards::new(task.agents, &task.op.cluster);
-        let opened = guards.open(&task.op.region, task.before_promotion());
-        if self.recording.seen.is_some() {
-            return opened.await;
-        }
+        let opening = guards.open(&task.op.region, &self.own_guards, task.before_promotion());
 
-        let (opened, seen) = join(opened, guards.record_of(task.op)).await;
-        self.recording.seen = seen.unwrap_or_default();
-        opened
+        let opened = if self.recording.seen.is_some() {
+            opening.await
+        } else {
+            let (opened, seen) = join(opening, guards.record_of(task.op)).await;
+            self.recording.seen = seen.unwrap_or_default();
+            opened
+        };
+        self.own_guards = opened?;
+        Ok(())
     }
 
     /// Records that a server is about to become the writer.
@@ -137,6 +140,24 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             self.recording.seen = guards.write_record(&seen, record).await.ok();
             self.recording.moved_at = Some(task.mono());
         }
+    }
+
+    /// Ends an obligation's attempt if `guard --forget` was run for its server after the call began.
+    /// The next attempt knows of that order, and may spare the server.
+    pub(super) async fn yield_to_new_order(&self, id: ServerId) -> CallResult<()> {
+        let Task { agents, op, .. } = self.task;
+        let region = &op.nodes[id].region;
+        let context = &op.context;
+        if context.recorded_region.is_none() || context.forgotten_regions.contains(region) {
+            return Ok(());
+        }
+
+        let stored = ClusterGuards::new(agents, &op.cluster).read(region).await;
+        if stored.is_ok_and(|stored| stored.allowed) {
+            let why = format!("an operator has just allowed a primary in {region}");
+            return Err(not_applied(why, RetryAdvice::Backoff));
+        }
+        Ok(())
     }
 
     /// Completes the check of an interrupted attempt whose candidate does not answer. If the record

@@ -48,6 +48,10 @@ impl<S: ServerSession> Attempt<'_, S> {
                 record,
                 was_writer,
             } => {
+                if task.op.owed.is_some() && plan.writer.is_none() {
+                    Box::pin(self.yield_to_new_order(*server)).await?;
+                }
+
                 let fencing = Fencing {
                     record: *record,
                     was_writer: *was_writer,

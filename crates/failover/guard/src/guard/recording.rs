@@ -24,7 +24,7 @@ impl Guard {
         self.positions.note_log(log, at, now);
     }
 
-    pub(super) fn note_sign(&mut self) {
+    pub(super) fn note_sign(&mut self, now: Mono) {
         // A MySQL server keeps its last role until it answers again.
         let is_down = self.state.placement == ServerPlacement::Stopped
             || self
@@ -36,6 +36,10 @@ impl Guard {
             GuardedRole::Reader if self.is_responsive => Sign::Reader,
             _ => return,
         };
+
+        if sign == Sign::Primary && self.positions.is_reader() {
+            self.recorded_writer.note_promotion(now);
+        }
         self.positions.note_sign(sign);
     }
 

@@ -160,6 +160,64 @@ fn the_old_primary_stays_closed_after_a_promotion_by_hand() {
 }
 
 #[test]
+fn a_server_that_was_promoted_by_hand_restarts_before_the_record_has_followed() {
+    for_seeds(Some(false), |it, _| {
+        switch_automation_off(it);
+        it.begin(Fault::PowerCut(EU));
+        it.pass(1);
+        it.promote_by_hand(US);
+        it.pass(2);
+        assert_records(it, EU);
+
+        it.begin(Fault::ServerRestart(US));
+        it.pass(1);
+        it.within(10, |it| it.is_open(US));
+        it.pass(40);
+        assert_records(it, US);
+    });
+}
+
+#[test]
+fn an_owed_fence_spares_the_server_that_an_operator_has_chosen_instead_of_its_successor() {
+    for is_by_hand in [true, false] {
+        for_seeds(Some(false), |it, _| {
+            it.begin(Fault::PowerCut(EU));
+            if is_by_hand {
+                it.pass(1);
+                it.promote_by_hand(US);
+            }
+            it.pass(60);
+            assert_records(it, US);
+
+            it.begin(Fault::PowerCut(US));
+            it.end(Fault::PowerCut(EU));
+            it.pass(30);
+            assert!(it.forget_guard(EU));
+            it.pass(120);
+            assert_records(it, EU);
+            check(it, it.is_open(EU));
+        });
+    }
+}
+
+#[test]
+fn the_advice_keeps_the_recorded_writer_after_an_accidental_promotion() {
+    for_seeds(Some(false), |it, _| {
+        it.promote_by_hand(US);
+        it.pass(15);
+        it.begin(Fault::ServerStop(EU));
+        it.pass(20);
+        it.end(Fault::ServerStop(EU));
+        it.pass(30);
+
+        check(it, it.was_paged("To keep only eu-west"));
+        check(it, !it.was_paged("To keep only us-east"));
+        check(it, !it.was_paged("dial shop us-east"));
+        check(it, it.was_paged("It may still have a second primary"));
+    });
+}
+
+#[test]
 fn a_promotion_by_hand_beside_a_hidden_writer_is_paged_and_bars_nobody() {
     for_seeds(None, |it, _| {
         switch_automation_off(it);
@@ -232,17 +290,15 @@ fn a_restarted_mariadb_is_reopened_while_its_replica_is_away() {
         it.pass(1);
         it.within(30, |it| it.can_commit(EU));
 
-        // The bar has not made the replica's guard exit, which would start its server.
-        check(
-            it,
-            !it.story
-                .iter()
-                .any(|line| line.contains("the guard in us-east exits")),
-        );
+        it.pass(6);
         it.repair();
         it.within(60, |it| {
             it.is_streaming(US) && !it.has_guard_key(US, "barred")
         });
+
+        // An exit of the replica's guard would start a stopped server, or kill a starting one.
+        let has_exited = |line: &String| line.contains("the guard in us-east exits");
+        check(it, !it.story.iter().any(has_exited));
     });
 }
 

@@ -26,6 +26,7 @@ use crate::workflows::planner::{Planner, run_order};
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct WriterRank {
     was_promoted: bool,
+    is_recorded: bool,
     was_only_writer: bool,
     /// A later timeline means a later promotion, also one by hand.
     timeline: u32,
@@ -178,13 +179,26 @@ impl Adviser<'_> {
         })
     }
 
-    /// The writer that stays: the promoted one, or else the one that was the writer before.
+    /// Whether the record of the writer names another server.
+    fn is_another_recorded(&self, server: usize) -> bool {
+        let op = &self.database.scope.op;
+        let node = &op.nodes[server];
+        let record = self
+            .situation
+            .sites
+            .and_then(|sites| sites.writer_record(&op.cluster));
+        record.is_some_and(|it| !it.names(&node.region, op.recorded_address(node).as_deref()))
+    }
+
+    /// The writer that stays: the promoted one, the recorded one, or else the one that was the writer
+    /// before.
     fn preferred_writer(&self, writers: impl Iterator<Item = usize>) -> usize {
         let writers: Vec<usize> = writers.collect();
         let acknowledged = self.acknowledged_writes(&writers);
 
         let rank = |&server: &usize| WriterRank {
             was_promoted: self.promoted.contains(&server),
+            is_recorded: !self.is_another_recorded(server),
             was_only_writer: acknowledged == AcknowledgedWrites::OnServer(server),
             timeline: self.database.probed()[server].progress.timeline,
             is_in_last_writer_region: Some(self.database.region_of(server))
@@ -336,6 +350,7 @@ impl Adviser<'_> {
         let servers = database.probed();
         let newest_timeline = servers.iter().map(|server| server.progress.timeline).max();
         !database.alerts.is_present(AlertKind::ReplacedWriter)
+            && !self.is_another_recorded(writer)
             && database.with_role(NodeRole::Fenced).next().is_none()
             && Some(servers[writer].progress.timeline) == newest_timeline
     }
