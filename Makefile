@@ -1,6 +1,6 @@
 # Short names for the commands that a developer needs.
 
-.PHONY: fleet demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages chaos soak test test-changed test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell lint-workflows doc manual deny bench bench-peers dist install package check-tag release-tools release check-release clean
+.PHONY: fleet demo fuzz simulate simulate-outages simulate-promotions combinations failovers outages chaos soak test test-changed test-clean test-long check-oldest-rust lint lint-page lint-python lint-shell lint-workflows doc manual deny bench bench-peers dist etcd install package check-tag release-tools release check-release clean
 
 # debian/rules runs in another directory, and must not inherit a relative BINARY from the command line.
 MAKEOVERRIDES =
@@ -89,14 +89,14 @@ fleet:
 	    $(or $(BINARY),$(TARGET_DIR)/release/pointsman) $(or $(ARGS),outages)'
 
 # Plays outages against the package, on hosts with a running systemd. Needs root, and installs its tools. It takes
-# BINARY, EARLIER, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL, PEER and GOALS; see docs/development/outages.md.
+# BINARY, EARLIER, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL, PEER, GOALS and PAIRS; see docs/development/outages.md.
 outages:
 	$(if $(BINARY),,cargo build --locked --bin pointsman $(if $(GOALS),--release))
 	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/run.py --root "$$root" \
 	    --binary $(or $(BINARY),$(TARGET_DIR)/$(if $(GOALS),release,debug)/pointsman) \
 	    --logs $(TARGET_DIR)/outages --seed $(SEED) $(addprefix --goals=,$(GOALS)) \
 	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL)) \
-	    $(addprefix --system=,$(SYSTEM)) $(addprefix --peer=,$(PEER)) $(addprefix --earlier=,$(EARLIER))
+	    $(addprefix --system=,$(SYSTEM)) $(addprefix --peer=,$(PEER)) $(addprefix --earlier=,$(EARLIER)) $(if $(PAIRS),--pairs)
 
 # Plays random histories of overlapping faults on the same hosts: one for SEED, or as many as begin within MINUTES. It also
 # takes BINARY, WITHOUT, LAYOUT, PARALLEL and PEER; see docs/development/chaos.md.
@@ -147,7 +147,7 @@ lint-python:
 lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh
 	shellcheck --severity=warning .ci/run .github/*.sh tests/*.sh tests/containers/*.sh tests/outages/*.sh \
-	    config/anycast/*.sh config/managed/*.sh
+	    config/anycast/*.sh config/managed/*.sh deploy/etcd/*.sh
 
 # Checks GitHub's workflows, and with ShellCheck their scripts. Installing actionlint needs micromamba or Go.
 ACTIONLINT_VERSION = 1.7.12
@@ -203,7 +203,13 @@ bench-peers:
 dist:
 	cargo build --profile dist --locked --bin pointsman
 
-# Installs what `make dist` has built. Its symbols go to a file of their own, in which backtraces and gdb find them.
+# The etcd that the package and the archive have. Needs Go, or micromamba to fetch it.
+BUILT_ETCD = $(or $(CARGO_TARGET_DIR),target)/etcd/native
+etcd:
+	deploy/etcd/build.sh $(BUILT_ETCD)
+
+# Installs what `make dist` and `make etcd` have built. The symbols go to a file of their own, in which backtraces and gdb
+# find them.
 BUILT = $(or $(CARGO_TARGET_DIR),target)/dist/pointsman
 SYMBOLS = $(DESTDIR)/usr/lib/debug/usr/bin/pointsman.debug
 install:
@@ -213,8 +219,12 @@ install:
 	objcopy --strip-all --add-gnu-debuglink=$(SYMBOLS) $(BUILT) $(DESTDIR)/usr/bin/pointsman.new
 	chmod 755 $(DESTDIR)/usr/bin/pointsman.new && chmod 644 $(SYMBOLS)
 	mv $(DESTDIR)/usr/bin/pointsman.new $(DESTDIR)/usr/bin/pointsman
+ifneq ($(wildcard $(BUILT_ETCD)/pointsman-etcd),)
+	install -m 755 $(BUILT_ETCD)/pointsman-etcd $(DESTDIR)/usr/bin
+	install -D -m 644 $(BUILT_ETCD)/LICENSE-etcd $(DESTDIR)/usr/share/doc/pointsman/LICENSE-etcd
+endif
 
-# Builds Debian packages into target/package. Needs `apt-get install debhelper`.
+# Builds Debian packages into target/package. Needs `apt-get install debhelper`, and what `make etcd` needs.
 # With the stamp of an earlier run, debhelper would package the earlier binary.
 package:
 	rm -f debian/debhelper-build-stamp

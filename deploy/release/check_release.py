@@ -94,6 +94,8 @@ def check(directory: Path) -> None:
             program = unpack(file, Path(scratch))
             version = run(*program, "--version").strip()
             play_demo(program, file.name)
+            if unpack is not unpack_image:
+                run(f"{program[0]}-etcd", "--version")
         print(f"{file.name}: {version} has played the demo", flush=True)
 
 

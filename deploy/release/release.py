@@ -50,14 +50,25 @@ def stripped(binary: Path, architecture: Architecture) -> bytes:
         return copy.read_bytes()
 
 
-def plain_archive(program: bytes, name: str, time: datetime) -> bytes:
-    """The program and its licences in the directory `name`, for users who want neither a package nor an image."""
-    licences = {f"{name}/{file.name}": Entry(file.read_bytes()) for file in REPOSITORY.glob("LICENSE-*")}
-    return gzip.compress(tar({f"{name}/pointsman": Entry(program, 0o755), **licences}, time), compresslevel=6, mtime=0)
+def build_etcd(architecture: Architecture) -> Path:
+    """Returns the directory with the program and its licences."""
+    directory = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "etcd" / architecture.name
+    run("deploy/etcd/build.sh", directory, architecture.name)
+    return directory
+
+
+def plain_archive(program: bytes, etcd: Path, name: str, time: datetime) -> bytes:
+    """The programs and their licences in the directory `name`, for users who want neither a package nor an image."""
+    programs = {"pointsman": program, "pointsman-etcd": (etcd / "pointsman-etcd").read_bytes()}
+    entries = {f"{name}/{file}": Entry(content, 0o755) for file, content in programs.items()}
+    for licence in [*REPOSITORY.glob("LICENSE-*"), etcd / "LICENSE-etcd"]:
+        entries[f"{name}/{licence.name}"] = Entry(licence.read_bytes())
+    return gzip.compress(tar(entries, time), compresslevel=6, mtime=0)
 
 
 def build_packages(binary: Path, architecture: Architecture, out: Path) -> None:
     variables = {"PREBUILT": str(binary), "PACKAGES": str(out), "EMULATOR": " ".join(emulator(architecture))}
+    variables["PREBUILT_ETCD"] = str(build_etcd(architecture))
     if not architecture.is_native:
         variables["LIBRARIES"] = str(architecture.libraries)
     # debhelper works in debian/, where `make package` may have left files, or may be running.
@@ -85,7 +96,8 @@ def build(binary: Path, out: Path, parts: list[str]) -> None:
     if "sbom" in parts:
         (out / f"{name}.cdx.json").write_bytes(sbom(system.packages, architecture, time))
     if "archive" in parts:
-        (out / f"{name}.tar.gz").write_bytes(plain_archive(stripped(binary, architecture), name, time))
+        archive = plain_archive(stripped(binary, architecture), build_etcd(architecture), name, time)
+        (out / f"{name}.tar.gz").write_bytes(archive)
     if "image" in parts:
         archive = image(stripped(binary, architecture), system, architecture, version, time)
         (out / f"{name}.oci.tar").write_bytes(archive)

@@ -1,4 +1,4 @@
-"""The software bill of materials, in CycloneDX 1.5: the crates in the program, and the Debian packages in the image."""
+"""The software bill of materials, in CycloneDX 1.5: the program's crates, etcd, and the image's Debian packages."""
 
 import json
 import re
@@ -34,6 +34,12 @@ def debian_component(package: Package) -> Component:
     raise ReleaseError(f"the licence of {package.source} is unknown; add it to DEBIAN_LICENCES in {__file__}")
 
 
+def etcd_component() -> Component:
+    module = "go.etcd.io/etcd/server/v3"
+    (version,) = re.findall(rf"^\t{re.escape(module)} (\S+)", (REPOSITORY / "deploy/etcd/go.mod").read_text(), re.M)
+    return component(f"pkg:golang/{module}@{version}", module, version, "Apache-2.0")
+
+
 def crates(architecture: Architecture) -> tuple[dict[str, Component], dict[str, set[str]]]:
     """The crates that are linked, the program first, and what each depends on. Both are keyed by package URL."""
     locked = tomllib.loads((REPOSITORY / "Cargo.lock").read_text())["package"]
@@ -63,9 +69,9 @@ def crates(architecture: Architecture) -> tuple[dict[str, Component], dict[str, 
 def sbom(packages: list[Package], architecture: Architecture, time: datetime) -> bytes:
     found, needs = crates(architecture)
     program = next(iter(found))
-    for debian in map(debian_component, packages):
-        found[str(debian["purl"])] = debian
-        needs[program].add(str(debian["purl"]))
+    for other in [*map(debian_component, packages), etcd_component()]:
+        found[str(other["purl"])] = other
+        needs[program].add(str(other["purl"]))
     document = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",

@@ -48,9 +48,12 @@ class ReleaseTest(unittest.TestCase):
     def test_the_archive_has_a_program_that_runs_and_the_licences(self) -> None:
         program = f"#!/bin/sh\necho {DEMO_RESULT}\n".encode()
         archive = self.scratch / "archive.tar.gz"
-        archive.write_bytes(plain_archive(program, "pointsman_1_amd64", datetime(2026, 1, 1, tzinfo=UTC)))
+        for name in ["pointsman-etcd", "LICENSE-etcd"]:
+            (self.scratch / name).write_text(name)
+        archive.write_bytes(plain_archive(program, self.scratch, "pointsman_1_amd64", datetime(2026, 1, 1, tzinfo=UTC)))
         play_demo(unpack_archive(archive, self.scratch), "the archive")
-        self.assertTrue((self.scratch / "pointsman_1_amd64/LICENSE-MIT").is_file())
+        for name in ["LICENSE-MIT", "LICENSE-etcd", "pointsman-etcd"]:
+            self.assertTrue((self.scratch / "pointsman_1_amd64" / name).is_file(), name)
 
     def test_a_demo_that_fails_or_ends_early_is_an_error(self) -> None:
         for script in [f"echo {DEMO_RESULT}; exit 1", "exit 0"]:

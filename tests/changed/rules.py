@@ -200,6 +200,7 @@ SHIPPED_FILES = [
     Rule("config/zones/*", "diagnostics hazards reference zone"),
     Rule("config/*", "config diagnostics hazards manual reference schema what_if"),
     Rule("debian/*", "package schema", covered_by="make test-long"),
+    Rule("deploy/etcd/*", "release", "lint-shell", covered_by="make test-long"),
     Rule("deploy/release/*", "release", "lint-python", covered_by="make test-long"),
     Rule("deploy/Containerfile*", "containers"),
     Rule("deploy/*", "containers helm manual"),

@@ -106,6 +106,8 @@ fn the_package_installs_upgrades_and_removes_cleanly() {
             .contains(env!("CARGO_PKG_VERSION"))
     );
     for path in [
+        "/usr/bin/pointsman-etcd",
+        "/usr/share/doc/pointsman/LICENSE-etcd",
         "/usr/share/man/man1/pointsman-region-drain.1.gz",
         "/usr/share/bash-completion/completions/pointsman",
         "/usr/share/zsh/vendor-completions/_pointsman",
