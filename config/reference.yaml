@@ -1254,6 +1254,8 @@ workflows:                      # default: none
       cooldown: 1h              # a move back to a region that was left less than this long ago needs an
                                 # operator; 0s to 168h; default: 1h, but none after a planned move out of a
                                 # healthy region
+      lost_host_skips_cooldown: false        # `true`: a primary whose host does not answer is replaced during
+                                # the cooldown too, unless its last move was such a quick return
     activate: us-east           # target region; default: the other of two regions, or the first fit region in
                                 # the dialled service's policy
     deactivate: eu-west         # region to leave; default: the one that flips

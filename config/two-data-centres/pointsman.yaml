@@ -57,7 +57,7 @@ workflows:
     when:
       # A failback must not delay the next failover. The other trigger's cooldown (1h) prevents repeated moves.
       - {region: eu-west, turns: [no_quorum, unreachable], for: 10s, cooldown: 0s}
-      - {region: us-east, turns: [no_quorum, unreachable], for: 10s}
+      - {region: us-east, turns: [no_quorum, unreachable], for: 10s, lost_host_skips_cooldown: true}
     # The failback, in UTC. To postpone it by up to 72h, drain its target region.
     schedule: {from: us-east, to: eu-west, if_writer_of: db, at: "03:00"}
   - file: rejoin.yaml

@@ -391,7 +391,7 @@ fn sites(setup: &Setup) -> String {
 fn orders(setup: &Setup) -> String {
     let config = &setup.config;
     let mut out = String::new();
-    let mut cooldowns: BTreeMap<(Duration, bool), BTreeMap<&str, BTreeSet<String>>> =
+    let mut cooldowns: BTreeMap<(Duration, bool, bool), BTreeMap<&str, BTreeSet<String>>> =
         BTreeMap::new();
 
     // A workflow that moves neither clients nor a writer has no cooldown.
@@ -410,7 +410,11 @@ fn orders(setup: &Setup) -> String {
             .to_string_lossy()
             .into_owned();
         cooldowns
-            .entry((trigger.cooldown, trigger.has_own_cooldown))
+            .entry((
+                trigger.cooldown,
+                trigger.has_own_cooldown,
+                trigger.lost_host_skips_cooldown,
+            ))
             .or_default()
             .entry(
                 config
@@ -422,11 +426,12 @@ fn orders(setup: &Setup) -> String {
     }
 
     let differ = cooldowns.len() > 1;
-    for ((cooldown, is_own), files_by_region) in cooldowns {
-        let exception = if is_own {
-            ""
-        } else {
-            ", except after a planned move"
+    for ((cooldown, is_own, is_skipped), files_by_region) in cooldowns {
+        let exception = match (is_own, is_skipped) {
+            (true, false) => "",
+            (true, true) => ", except once for a lost host",
+            (false, false) => ", except after a planned move",
+            (false, true) => ", except after a planned move, and once for a lost host",
         };
         let by = if differ {
             let triggers = files_by_region.into_iter().map(|(region, files)| {

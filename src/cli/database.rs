@@ -108,6 +108,7 @@ fn guard(guard: Option<GuardState>) -> Cell {
         Some(GuardState::Active) => painted("active", Paint::Good),
         Some(GuardState::Barred) => painted("barred", Paint::Plain),
         Some(GuardState::NoLease) => painted("no lease", Paint::Warn),
+        Some(GuardState::StoodDown) => painted("stood down", Paint::Warn),
         Some(GuardState::Incomplete) => painted("incomplete", Paint::Warn),
         Some(GuardState::Mismatched) => painted("mismatched", Paint::Bad),
         Some(GuardState::Unknown) => painted("unknown", Paint::Warn),

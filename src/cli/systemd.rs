@@ -155,3 +155,27 @@ pub(super) fn quoted(word: &str) -> String {
             .fold(word.to_owned(), |word, (from, to)| word.replace(*from, to))
     )
 }
+
+/// The words of a command line that was written with [`quoted`].
+pub(super) fn unquoted(line: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut is_in_quotes = false;
+
+    let mut characters = line.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '"' => is_in_quotes = !is_in_quotes,
+            ' ' if !is_in_quotes => words.push(std::mem::take(&mut word)),
+            '\\' | '%' | '$' => word.extend(characters.next().map(|escaped| match escaped {
+                'n' => '\n',
+                'r' => '\r',
+                other => other,
+            })),
+            other => word.push(other),
+        }
+    }
+
+    words.push(word);
+    words
+}

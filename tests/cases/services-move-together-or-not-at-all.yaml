@@ -20,3 +20,7 @@ expect: |
   1m15s500ms answers  table 8: cart = eu-west for 1s (not dialled yet: the policy's first choice); checkout = eu-west for 1s (not dialled yet: the policy's first choice)
   1m16s10ms  outcome  settle: applied, done
   1m17s35ms  answers  table 9: cart = eu-west for 5s (not dialled yet: the policy's first choice); checkout = eu-west for 5s (not dialled yet: the policy's first choice)
+  1m33s5ms   answers  table 10: cart = eu-west for 1s (not dialled yet: the policy's first choice); checkout = eu-west for 1s (not dialled yet: the policy's first choice)
+  1m34s25ms  answers  table 11: cart = eu-west for 5s (not dialled yet: the policy's first choice); checkout = eu-west for 5s (not dialled yet: the policy's first choice)
+  1m50s5ms   answers  table 12: cart = eu-west for 1s (not dialled yet: the policy's first choice); checkout = eu-west for 1s (not dialled yet: the policy's first choice)
+  1m51s25ms  answers  table 13: cart = eu-west for 5s (not dialled yet: the policy's first choice); checkout = eu-west for 5s (not dialled yet: the policy's first choice)

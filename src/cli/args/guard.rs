@@ -51,6 +51,13 @@ pub struct GuardArguments {
     /// no site is running.
     #[arg(long)]
     pub forget: bool,
+    /// Makes this host's server the primary while etcd has no quorum. The old primary may still be
+    /// running, and its newest commits may be lost.
+    #[arg(long, requires = "reason", conflicts_with_all = ["install", "uninstall", "forget"])]
+    pub force_primary: bool,
+    /// The reason for `--force-primary`, which the leader site logs once etcd is back.
+    #[arg(long, requires = "force_primary")]
+    pub reason: Option<String>,
     /// The log format.
     #[arg(long, default_value = "auto")]
     pub log: LogFormat,

@@ -43,8 +43,8 @@ pub struct InstallArguments {
     /// addresses, as behind NAT.
     #[arg(long, value_name = "NAME")]
     pub host: Option<String>,
-    /// The program that runs the etcd member; by default the latest `etcd` in /usr/local/bin,
-    /// /usr/bin and PATH.
+    /// The program that runs the etcd member; by default `pointsman-etcd` beside this program, or
+    /// else the latest `etcd` in /usr/local/bin, /usr/bin and PATH.
     #[arg(long, value_name = "FILE")]
     pub etcd_program: Option<PathBuf>,
     /// The administrator of the database server; by default `postgres`, `root` or Redis's default

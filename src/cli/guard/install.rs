@@ -199,7 +199,11 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
         .registration()
         .await
         .map_err(|why| format!("cannot reach etcd: {why}"))?;
-    if registration == Registration::Vouches && !own.path().exists() {
+    let is_taken = matches!(
+        registration,
+        Registration::Vouches | Registration::StoodDown(_)
+    );
+    if is_taken && !own.path().exists() {
         return Err(format!(
             "{region} already has a guard named `{name}`. Check the region, and give each of its \
              servers a `--name`. If that guard is gone, first run:\n  \
@@ -284,6 +288,12 @@ async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), St
         let is_active = property(&unit, "ActiveState")? == "active";
         match guard.registration().await {
             Ok(Registration::Vouches) if is_active => return Ok(()),
+            Ok(Registration::StoodDown(why)) if is_active => {
+                complain(&format!(
+                    "warning: the guard has stood down, because {why}\n"
+                ));
+                return Ok(());
+            }
             // On a busy host, the guard may reach etcd before its first login has succeeded.
             Ok(Registration::Unverified(why)) if is_active => doubt = Some(why),
             _ => {}

@@ -1,6 +1,7 @@
 //! `guard`: renews a database server's lease, and exits when the lease is lost, so that systemd
 //! stops the server.
 
+mod force;
 mod install;
 mod service;
 mod unit_status;
@@ -24,12 +25,16 @@ use super::exit::{Done, Exit};
 use super::systemd::unit_of;
 use super::text::{complain, print_message};
 
-pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
+pub(super) fn run(common: &Common, mut arguments: GuardArguments) -> Done {
     if arguments.uninstall {
         let done = install::uninstall(&arguments.cluster, &arguments.region, &arguments.name)
             .map_err(Exit::No)?;
         print_message(common.output, &done);
         return Ok(());
+    }
+
+    if arguments.force_primary {
+        force::take_installed_options(&mut arguments).map_err(Exit::No)?;
     }
 
     // A database host is no site. A name in its unit would stop working when that site is retired.
@@ -138,6 +143,12 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         sites_ca: ask_ca,
         site_names: config.sites.clone(),
     };
+    if let Some((reason, server)) = arguments.reason.zip(unit.clone()) {
+        let forced = force::force_primary(&config, cluster_id, &guard, &server, reason);
+        let done = runtime.block_on(forced).map_err(no)?;
+        print_message(common.output, &done);
+        return Ok(());
+    }
     if arguments.install {
         super::systemd::ensure_no_second_site(common, &config).map_err(no)?;
         check_lease(&guard, units::WATCHDOG).map_err(no)?;

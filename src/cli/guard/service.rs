@@ -10,7 +10,7 @@ use pointsman_log::info;
 use pointsman_sys::Systemd;
 
 use super::unit_status;
-use super::units::{MARKER, START_CONDITION, START_REQUEST, STOP_TIMEOUT};
+use super::units::{MARKER, ORDER, START_CONDITION, START_REQUEST, STOP_TIMEOUT};
 use crate::cli::systemd::{property, systemctl};
 
 /// How often systemd is asked whether the host is shutting down, until it answers.
@@ -192,6 +192,10 @@ impl Supervisor for Service {
             thread::sleep(Duration::from_millis(100));
         }
         false
+    }
+
+    fn order_file(&self) -> Option<PathBuf> {
+        Some(PathBuf::from(env::var_os("STATE_DIRECTORY")?).join(ORDER))
     }
 
     fn runtime_directory(&self) -> Option<PathBuf> {

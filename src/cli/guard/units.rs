@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cli::systemd::{DIRECTORY, is_plain, quoted};
+use crate::cli::systemd::{DIRECTORY, is_plain, quoted, unquoted};
 
 pub(super) const WATCHDOG: Duration = Duration::from_secs(3);
 /// Takes the place of the watchdog while the guard stops.
@@ -18,6 +18,9 @@ pub(super) const START_REQUEST: &str = "start";
 /// A symbolic link in the same directory. While it exists, the server starts only if its target does.
 /// systemd tests that at the start itself, because a guard would notice replaced data too late.
 pub(super) const START_CONDITION: &str = "needs";
+
+/// A file in the guard's state directory, with the order of `--force-primary`.
+pub(super) const ORDER: &str = "forced-primary.json";
 
 /// The name of a guard's service, without the suffix.
 pub(super) struct GuardUnit(String);
@@ -43,17 +46,53 @@ impl GuardUnit {
     /// Whether the installed service has this option with another value. The value of a guard that
     /// is not installed, or lacks the option, does not differ.
     pub(super) fn has_other(&self, option: &str, value: &str) -> bool {
+        self.values_of(option).first().is_some_and(|it| it != value)
+    }
+
+    /// The values that the installed service gives an option.
+    pub(super) fn values_of(&self, option: &str) -> Vec<String> {
+        values_of(&self.installed_command(), option)
+    }
+
+    /// Whether the command of the installed service has this argument.
+    pub(super) fn has_word(&self, word: &str) -> bool {
+        unquoted(&self.installed_command())
+            .iter()
+            .any(|it| it == word)
+    }
+
+    /// Empty if the guard is not installed.
+    fn installed_command(&self) -> String {
         let text = fs::read_to_string(self.path()).unwrap_or_default();
-        let mut commands = text.lines().filter_map(|it| it.strip_prefix("ExecStart="));
-        commands.any(|command| has_other(command, option, value))
+        let command = text.lines().find_map(|it| it.strip_prefix("ExecStart="));
+        command.unwrap_or_default().to_owned()
+    }
+
+    pub(super) fn order_file(&self) -> PathBuf {
+        Path::new("/var/lib").join(&self.0).join(ORDER)
+    }
+
+    /// The path and the text of the drop-in that lets the guard read and delete
+    /// [`Self::order_file`]. It has the name of the server's drop-in, and so is removed with that.
+    pub(super) fn order_drop_in(&self) -> (PathBuf, String) {
+        let directory = Path::new(DIRECTORY).join(format!("{}.d", self.name()));
+        let text = format!(
+            "# Written by `pointsman guard --force-primary`.\n[Service]\nStateDirectory={}\n",
+            self.0
+        );
+        (directory.join(self.drop_in_name()), text)
     }
 
     pub(super) fn drop_in_name(&self) -> String {
         format!("{}.conf", self.0)
     }
 
+    pub(super) fn runtime_directory(&self) -> PathBuf {
+        Path::new("/run").join(&self.0)
+    }
+
     pub(super) fn marker(&self) -> PathBuf {
-        Path::new("/run").join(&self.0).join(MARKER)
+        self.runtime_directory().join(MARKER)
     }
 
     fn start_condition(&self) -> PathBuf {
@@ -130,10 +169,11 @@ impl GuardUnit {
     }
 }
 
-fn has_other(command: &str, option: &str, value: &str) -> bool {
+fn values_of(command: &str, option: &str) -> Vec<String> {
     let start = format!("--{option}=");
-    let word = quoted(&format!("{start}{value}"));
-    command.contains(&start) && !format!("{command} ").contains(&format!(" {word} "))
+    let words = unquoted(command);
+    let values = words.iter().filter_map(|word| word.strip_prefix(&start));
+    values.map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -141,19 +181,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_option_is_compared_as_a_whole() {
-        let command = r#"pointsman guard --unit=db.service "--data=/srv/a b" --name=main"#;
-        for (option, value, differs) in [
-            ("unit", "db.service", false),
-            ("unit", "db2.service", true),
-            ("data", "/srv/a b", false),
-            ("data", "/srv/a", true),
-            ("name", "main", false),
-            ("name", "mai", true),
-            ("site", "fra1", false),
-        ] {
-            assert_eq!(has_other(command, option, value), differs, "{value}");
-        }
+    fn options_are_read_back_as_they_were_written() {
+        let data = "/srv/a \"b\" \\n\n%%$c";
+        let words = [
+            "guard",
+            &format!("--data={data}"),
+            "--ask=http://a:1/",
+            "--ask-ca=/ca",
+            "--ask=http://[::1]:2/",
+        ];
+        let command = words.map(quoted).join(" ");
+
+        assert_eq!(values_of(&command, "data"), [data]);
+        assert_eq!(
+            values_of(&command, "ask"),
+            ["http://a:1/", "http://[::1]:2/"]
+        );
+        assert!(values_of(&command, "site").is_empty());
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Asks running servers what they are. Every request only reads.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -8,7 +9,7 @@ use pointsman_check::Finding;
 use pointsman_config::{Config, HostPort, PostgresTls};
 use pointsman_io::redis::Reply;
 use pointsman_io::{
-    Close, Contact, Failure, FailureClass, Net, TrustFiles, mysql, postgres, redis,
+    Clock, Close, Contact, Failure, FailureClass, Net, TrustFiles, mysql, postgres, redis,
 };
 use pointsman_scaffold::{DatabaseServer, Detected, Manager, System};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -85,6 +86,18 @@ pub(super) async fn servers(
             })
         });
     join_all(each).await.into_iter().collect()
+}
+
+/// Each name with each of its addresses. The servers have just answered under these names.
+pub(super) async fn addresses(names: Vec<String>) -> Vec<(String, IpAddr)> {
+    let net = Net::new();
+    let mut found = Vec::new();
+    for name in names {
+        if let Ok(addresses) = net.resolver().resolve(&name, 0, Clock.deadline(WAIT)).await {
+            found.extend(addresses.iter().map(|address| (name.clone(), address.ip())));
+        }
+    }
+    found
 }
 
 /// What manages the servers. The options settle it, because Patroni shows only while it has a

@@ -87,7 +87,11 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         Template::Database => {
             let ca = copies.add(arguments.database_ca.clone(), "database-ca.pem");
             let patroni_ca = copies.add(arguments.patroni_ca.clone(), "patroni-ca.pem");
-            let found = runtime.block_on(database(&arguments, &answers, ca, patroni_ca))?;
+            let mut found = runtime.block_on(database(&arguments, &answers, ca, patroni_ca))?;
+            if !arguments.offline {
+                let addresses = runtime.block_on(detect::addresses(found.host_names()));
+                found = found.with_addresses(addresses);
+            }
             ApplicationKind::Database(found.into())
         }
     };

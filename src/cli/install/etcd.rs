@@ -7,9 +7,9 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pointsman_bundle::EtcdPart;
 use pointsman_bundle::etcd_files::{ADMINISTRATOR, PEER, PEER_CA, SERVER};
 use pointsman_bundle::membership::{JoinFacts, Joining, Predecessor, can_restart};
+use pointsman_bundle::{EtcdPart, EtcdVersion};
 use pointsman_config::EtcdStore;
 use pointsman_io::Clock;
 use pointsman_io::etcd::{Client, EtcdMember};
@@ -20,9 +20,8 @@ use super::etcd_predecessor;
 use super::etcd_program::EtcdProgram;
 use super::files::ETCD_USER;
 use super::host::{FILES, Host};
-use super::network::is_open;
+use super::network::{is_open, listen_address};
 use super::plan::{Applied, Halt, InstallPlan};
-use super::program::runs_other_program;
 use super::system::{has_failed, is_enabled, is_running, unit_has, within, write_unit};
 use crate::cli::systemd::{quoted, systemctl, write_public};
 
@@ -59,7 +58,10 @@ impl<'a> Member<'a> {
 
         let mut servers = host.manifest().hosts().flat_map(|it| &it.servers);
         let has_guards = servers.any(|it| it.guard.is_some());
-        let program = EtcdProgram::find(host.record().options.etcd_program.as_deref(), has_guards)?;
+        let store = as_administrator(host, own)?;
+        let named = host.record().options.etcd_program;
+        let members = || host.runtime.block_on(etcd_cluster::versions(&store));
+        let program = EtcdProgram::find(named.as_deref(), has_guards, ETCD_UNIT, members)?;
 
         for port in [own.client.port, own.peer.port] {
             if !is_running(ETCD_UNIT) && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
@@ -74,15 +76,16 @@ impl<'a> Member<'a> {
             host,
             own,
             program,
-            store: as_administrator(host, own)?,
+            store,
         }))
     }
 
     pub fn plan(&'a self, plan: &mut InstallPlan<'a>) {
+        self.program.plan(plan);
+
         let seen = self.see();
         let joining = self.joining(&seen);
-        let is_current =
-            unit_has(ETCD_UNIT, &self.unit()) && !runs_other_program(ETCD_UNIT, &self.program.path);
+        let is_current = unit_has(ETCD_UNIT, &self.unit()) && self.program.is_run_by(ETCD_UNIT);
         let is_up = joining == Joining::Resume && is_running(ETCD_UNIT);
         let is_only_member = self.store.endpoints.len() == 1;
         let listed = seen.own_member(self.own);
@@ -463,7 +466,7 @@ impl<'a> Member<'a> {
     }
 
     fn unit(&self) -> String {
-        let skip_address = if self.program.version < [3, 6, 0] {
+        let skip_address = if self.program.version < EtcdVersion::V3_6 {
             "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION"
         } else {
             "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION"
@@ -474,9 +477,9 @@ impl<'a> Member<'a> {
             join = JOIN,
             name = self.host.plan().name,
             data = self.data().display(),
-            client_port = self.own.client.port,
+            client_listener = listen_address(&self.own.client),
             client = self.own.client_url(),
-            peer_port = self.own.peer.port,
+            peer_listener = listen_address(&self.own.peer),
             peer = self.own.peer_url(),
             server_files = format!("{FILES}/{SERVER}"),
             ca = format!("{FILES}/{ETCD_CA}"),

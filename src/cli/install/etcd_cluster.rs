@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pointsman_bundle::EtcdPart;
 use pointsman_bundle::etcd_files::{ADMINISTRATOR, SITE_USER};
 use pointsman_bundle::membership::{ListedEtcdMember, Predecessor};
+use pointsman_bundle::{EtcdPart, EtcdVersion};
 use pointsman_config::{EtcdStore, HostPort};
 use pointsman_guard::keys_of_sites;
 use pointsman_io::etcd::messages::{Compare, Expected, Operation, Range, Transaction};
@@ -144,6 +144,14 @@ async fn answers_elsewhere(store: &EtcdStore, own: &EtcdPart, member: &EtcdMembe
         }
     }
     false
+}
+
+/// The versions of the members that answer.
+pub(super) async fn versions(store: &EtcdStore) -> Vec<EtcdVersion> {
+    let urls = store.endpoints.iter();
+    let asked = urls.map(|url| Client::version_at(store, url.as_str().trim_end_matches('/')));
+    let answers = join_all(asked).await.into_iter().flatten();
+    answers.filter_map(|it| EtcdVersion::parse(&it)).collect()
 }
 
 /// Creates a key that ends with the returned lease; `None` if another host has it.

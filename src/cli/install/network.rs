@@ -34,6 +34,16 @@ pub(super) fn is_here(host: &str) -> bool {
     resolve(host).is_ok_and(|addresses| addresses.into_iter().any(is_own))
 }
 
+/// Where a server listens that others reach at this address. That is every address of the host only
+/// if the address is translated, or is a name, which may lead elsewhere tomorrow.
+pub(super) fn listen_address(HostPort { host, port }: &HostPort) -> SocketAddr {
+    let own = host
+        .parse()
+        .ok()
+        .filter(|it| source_towards(*it) == Some(*it));
+    SocketAddr::new(own.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), *port)
+}
+
 pub(super) fn is_open(HostPort { host, port }: &HostPort) -> bool {
     let connects =
         |it| TcpStream::connect_timeout(&SocketAddr::new(it, *port), CONNECT_WAIT).is_ok();

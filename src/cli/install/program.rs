@@ -63,21 +63,32 @@ impl InstalledProgram {
         };
 
         let description = format!("copy this program to {}", self.path.display());
-        plan.add(description, move || {
-            let draft = self.path.with_extension("new");
-            let copied = replace_file(&self.path, &draft, 0o755, |file| {
-                file.get_ref()
-                    .set_permissions(fs::Permissions::from_mode(0o755))?;
-                io::copy(&mut fs::File::open(source)?, file).map(drop)
-            });
-            Ok(copied.map_err(|why| why.to_string())?)
-        });
+        plan.add(description, move || Ok(copy_program(source, &self.path)?));
     }
 
     /// Whether a running service has an earlier program, or will have after the copy.
     pub fn is_newer_than(&self, unit: &str) -> bool {
         self.source.is_some() || runs_other_program(unit, &self.path)
     }
+}
+
+/// Replaces a program at once, so that a process that runs it is not disturbed.
+pub(super) fn copy_program(source: &Path, target: &Path) -> Result<(), String> {
+    let usable_by_all = || fs::Permissions::from_mode(0o755);
+
+    // The operator's umask must not hide a new directory from the service.
+    let missing = target.ancestors().skip(1).take_while(|it| !it.exists());
+    for directory in Vec::from_iter(missing).into_iter().rev() {
+        fs::create_dir(directory)
+            .and_then(|()| fs::set_permissions(directory, usable_by_all()))
+            .map_err(|why| format!("cannot create {}: {why}", directory.display()))?;
+    }
+
+    let copied = replace_file(target, &target.with_extension("new"), 0o755, |file| {
+        file.get_ref().set_permissions(usable_by_all())?;
+        io::copy(&mut fs::File::open(source)?, file).map(drop)
+    });
+    copied.map_err(|why| why.to_string())
 }
 
 /// Whether the main process of a unit runs another file than this one.
@@ -92,6 +103,6 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
     identity(one).is_some() && identity(one) == identity(other)
 }
 
-fn has_same_content(one: &Path, other: &Path) -> bool {
+pub(super) fn has_same_content(one: &Path, other: &Path) -> bool {
     fs::read(other).is_ok_and(|content| fs::read(one).is_ok_and(|it| it == content))
 }

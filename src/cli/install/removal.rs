@@ -9,6 +9,7 @@ use pointsman_bundle::{EtcdPart, ServerPart};
 
 use super::etcd::{ETCD_DATA, ETCD_UNIT, SERVED};
 use super::etcd_cluster::{self, as_administrator};
+use super::etcd_program::ETCD_COPY;
 use super::host::{FILES, Host};
 use super::plan::InstallPlan;
 use super::record::{SAVED_BUNDLE, STATE};
@@ -206,7 +207,7 @@ fn plan_member<'a>(
                 .block_on(client.remove_member(id))
                 .map_err(String::from)?;
         }
-        Ok(remove_unit(ETCD_UNIT, NO_FILES)?)
+        Ok(remove_unit(ETCD_UNIT, &[ETCD_COPY])?)
     });
     Ok(())
 }

@@ -203,6 +203,7 @@ mod tests {
             question: None,
             reason: String::new(),
             declined_question: None,
+            is_repeated: false,
         }
     }
 

@@ -14,6 +14,7 @@ mod cloud;
 mod cloud_programs;
 mod cloudnative_pg;
 mod disks;
+mod full_standby;
 mod kept;
 mod local_election;
 mod losses;

@@ -323,7 +323,7 @@ fn a_guard_publishes_the_end_of_postgresqls_log() {
                 let flushed: u64 = flushed.parse().unwrap();
                 let position = log["position"].as_u64().unwrap_or_default();
                 (flushed - 64..=flushed).contains(&position)
-                    && log["system"].to_string() == system
+                    && log["system"].as_u64() == Some(system.parse().unwrap())
                     && log["timeline"] == 1
             });
         }
@@ -446,6 +446,80 @@ fn a_guard_does_not_report_a_frozen_server_as_responsive() {
 
         trial.signal_server("CONT");
         until("the server to be responsive", PATIENCE, is_responsive);
+    });
+}
+
+#[test]
+fn a_guard_that_has_stood_down_outlasts_etcd_and_still_obeys_a_bar() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        trial.move_into_unit(eu);
+        let head = format!("{}head", super::store(trial.etcd).prefix);
+        let series = trial.value(&head)["writers"].clone();
+        let order = serde_json::json!({"series": series, "why": "the witness is away"});
+
+        // The only site misses no voter, and would delete the order.
+        trial.daemon.pause();
+        let key = trial.key("stand-down");
+        assert!(trial.etcd.ctl(0, &["put", &key, &order.to_string()]).0);
+        until("the guard to stand down", PATIENCE, || {
+            let status = trial.ctl(&["show", "--property=StatusText", GUARD]);
+            status.contains("because the witness is away") && !trial.has_key("guard")
+        });
+
+        let process = trial.server_process();
+        trial.etcd.pause(0);
+        until("the guard's next process", PATIENCE, || {
+            trial.systemd.state(GUARD) == "activating"
+        });
+        std::thread::sleep(Duration::from_secs(3));
+        trial.etcd.resume(0);
+        assert_eq!(trial.server_process(), process);
+        eu.sql("SELECT 1");
+
+        let primary = trial.write_bar();
+        until("the primary to be killed", PATIENCE, || !primary.exists());
+        trial.daemon.resume();
+    });
+}
+
+#[test]
+fn a_second_guard_with_the_same_name_is_a_finding() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        trial.move_into_unit(eu);
+
+        // The other guard keeps putting its own lease into the key that both use.
+        until("`status` to name the other guard", PATIENCE, || {
+            trial.etcd.ctl(0, &["put", &trial.key("lease/server"), "7"]);
+            let status = trial.daemon.cli(&["status"]).out;
+            status.contains("another running guard has the same name")
+        });
+        let readiness = trial.daemon.cli(&["workflow", "ready"]).out;
+        assert!(readiness.contains("have the same name"), "{readiness}");
+    });
+}
+
+#[test]
+fn a_guard_reports_the_progress_of_a_shutdown_that_keeps_writing() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        trial.move_into_unit(eu);
+        eu.sql("CREATE TABLE filler (text text)");
+        let _session = eu.psql(
+            "DO $$ BEGIN FOR round IN 1..600 LOOP \
+             INSERT INTO filler SELECT repeat('x', 1000) FROM generate_series(1, 50); \
+             COMMIT; PERFORM pg_sleep(0.1); END LOOP; END $$",
+        );
+        until("the first rows", PATIENCE, || {
+            eu.sql("SELECT count(*) > 0 FROM filler") == "t"
+        });
+        let progress = || trial.value(&trial.key("state/server"))["progress"].as_u64();
+        std::thread::sleep(Duration::from_secs(4));
+        assert_eq!(progress(), None);
+
+        // A smart shutdown waits for the session.
+        trial.signal_server("TERM");
+        until("two steps of the shutdown", PATIENCE, || {
+            progress() >= Some(2)
+        });
     });
 }
 

@@ -130,6 +130,9 @@ impl fmt::Display for EtcdMember {
 pub struct MemberStatus {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
+    /// The version of its program, such as `3.5.16`.
+    #[prost(string, tag = "2")]
+    pub version: String,
     #[prost(int64, tag = "3")]
     pub size: i64,
     /// Errors of the member, including the cluster's alarms.

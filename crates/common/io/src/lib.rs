@@ -39,6 +39,7 @@ pub mod program;
 mod proxy;
 pub mod redis;
 mod replace;
+mod reserved_sessions;
 mod resolve;
 mod scram;
 mod secret;

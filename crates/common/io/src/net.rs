@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::held::{ConnectionHolder, Offer};
 use super::missing_names::RegionNames;
+use super::reserved_sessions::ReservedSessions;
 use super::tls::Trusts;
 use super::{
     Cleanups, Clock, Deadline, Failure, FailureClass, Resolver, Tokens, Trust, TrustFiles,
@@ -28,6 +29,7 @@ pub struct Net {
     pub(super) kubernetes: Accesses,
     pub(super) kubernetes_throttle: Throttle,
     cleanups: Cleanups,
+    reserved_sessions: ReservedSessions,
     pub(super) proxy: Option<Arc<OutboundProxy>>,
     source: Source,
     holder: Option<ConnectionHolder>,
@@ -54,6 +56,11 @@ impl Net {
     /// Creates the state with empty caches.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The sessions that checks have left open at PostgreSQL standbys.
+    pub(crate) fn reserved_sessions(&self) -> &ReservedSessions {
+        &self.reserved_sessions
     }
 
     /// A copy whose connections come from these source addresses.

@@ -6,6 +6,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ use super::{
     read_secret, show,
 };
 use crate::failure;
+use crate::meter::Meter;
+use crate::reserved_sessions::ReserveKey;
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
 const SESSION_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -74,6 +77,37 @@ pub struct Login<'a> {
 }
 
 impl Login<'_> {
+    /// Keeps a session of this login open, for the time when the server has no free connection.
+    /// Returns the session that it replaces, unless that is in use.
+    pub fn reserve(&self, net: &Net, session: Session) -> Option<Session> {
+        let reserve = net.reserved_sessions();
+        let earlier = reserve.replace(self.reserve_key(), Arc::new(session))?;
+        Arc::into_inner(earlier.downcast().ok()?)
+    }
+
+    /// The reserved session. Others may use it at the same time, so do not change its state.
+    pub fn reserved(&self, net: &Net) -> Option<Arc<Session>> {
+        let session = net.reserved_sessions().get(&self.reserve_key())?;
+        let session: Arc<Session> = session.downcast().ok()?;
+
+        // It may be used again and again, and each time receive as much as a new session.
+        session.meter.restart();
+        (!session.is_closed()).then_some(session)
+    }
+
+    /// Ends the reserved session, if there is one.
+    pub fn end_reserved(&self, net: &Net) {
+        net.reserved_sessions().end(&self.reserve_key());
+    }
+
+    fn reserve_key(&self) -> ReserveKey {
+        ReserveKey {
+            address: self.address.clone(),
+            user: self.user.to_owned(),
+            database: self.database.to_owned(),
+        }
+    }
+
     async fn config(
         &self,
         mode: SslMode,
@@ -249,6 +283,7 @@ pub struct Session {
     client: Client,
     address: HostPort,
     peer: SocketAddr,
+    meter: Meter,
     /// Dropped with the session, which ends the task that moves its bytes.
     alive: oneshot::Sender<()>,
 }
@@ -389,6 +424,7 @@ impl Session {
                 client,
                 address: login.address.clone(),
                 peer,
+                meter,
                 alive,
             }),
         }

@@ -44,6 +44,21 @@ impl Chores {
                 }
             });
         }
+
+        for change in daemon.take_stand_down_changes(now) {
+            let site = daemon.setup().config.site.name.clone();
+            let agents = self.agents.clone();
+            self.tasks.spawn(async move {
+                if let Err(why) = agents.change_stand_down(&change, &site).await {
+                    let cluster = &change.cluster;
+                    let region = &change.region;
+                    info!(
+                        cluster,
+                        region, "the order to stand down stays as it is for now: {why}"
+                    );
+                }
+            });
+        }
     }
 }
 

@@ -272,11 +272,10 @@ impl Incidents {
 
         match owner_of(condition) {
             Owner::EachSite => Some(Keeper::Site),
-            Owner::Leader | Owner::LeaderOrLoneSite if role == SiteRole::Decides => {
-                Some(Keeper::Leader)
-            }
+            _ if role == SiteRole::Decides => Some(Keeper::Leader),
             Owner::LeaderOrLoneSite if is_alone => Some(Keeper::Site),
-            Owner::Leader | Owner::LeaderOrLoneSite => None,
+            Owner::LeaderOrAnySite if role == SiteRole::Alone => Some(Keeper::Site),
+            Owner::Leader | Owner::LeaderOrLoneSite | Owner::LeaderOrAnySite => None,
         }
     }
 

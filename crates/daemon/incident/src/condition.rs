@@ -29,6 +29,8 @@ pub enum Condition {
     Outage(String, String),
     /// This database has failed over from this region, which is not its standby yet.
     Failover(String, String),
+    /// A guard without etcd keeps the primary of this database stopped.
+    StoppedByGuard(String),
     /// The shared store has lost state.
     StoreBehind,
     /// Role changes are disarmed.
@@ -88,6 +90,7 @@ impl Condition {
             Self::DatabaseAlert(_, kind) => kind.affects_clients(),
             Self::Outage(..)
             | Self::ServiceDown(_)
+            | Self::StoppedByGuard(_)
             | Self::Outdated
             | Self::Promotion
             | Self::Stranded(_)

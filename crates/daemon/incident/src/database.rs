@@ -7,8 +7,8 @@ use pointsman_base::Timestamp;
 use pointsman_order::OrderKind;
 
 use crate::findings::{
-    DatabaseAlert, DatabaseTrouble, RejoinProgress, ServerDuty, ServerSymptom, TroubleKind,
-    TroubledServer,
+    DatabaseAlert, DatabaseTrouble, GuardExposure, GuardVeto, RejoinProgress, ServerDuty,
+    ServerSymptom, TroubleKind, TroubledServer,
 };
 use crate::phrases::{clients_of, sentence, since, some_of, some_quoted};
 use crate::{AlertKind, IncidentChoice, IncidentText, TracedIncident};
@@ -177,6 +177,19 @@ impl DatabaseTrouble {
         let first = &self.server;
         let mut text = format!("The {} {} {}.", first.noun(), first.label(), first.state());
 
+        match &self.guard_veto {
+            Some(GuardVeto::LostEtcd) => {
+                text += " Its guard has stopped it, because the guard cannot reach etcd.";
+            }
+            Some(GuardVeto::NoEtcd { site }) => {
+                text += &format!(
+                    " {site} cannot reach etcd. A guard that has lost etcd can stop its primary, and \
+                     lets none start."
+                );
+            }
+            Some(GuardVeto::NoLease | GuardVeto::NotRecorded) | None => {}
+        }
+
         let others = Vec::from_iter(self.alike().map(TroubledServer::label));
         if !others.is_empty() {
             text += &format!(" The same is true of {}.", some_of(&others, "server"));
@@ -221,12 +234,84 @@ impl DatabaseTrouble {
 
     /// What an operator would do without Pointsman; `None` if nothing like that would help.
     pub(crate) fn remedy(&self) -> Option<IncidentChoice> {
+        if let Some(veto) = &self.guard_veto
+            && !self.is_being_rejoined()
+        {
+            return Some(self.remedy_for_guard(veto));
+        }
+
         let mut remedy = IncidentChoice::new(self.describe_remedy()?);
         remedy.risk = self.risk_of_remedy().map(str::to_owned);
         if let TroubleKind::WaitingCommits { statement, .. } = &self.kind {
             remedy.command.clone_from(statement);
         }
         Some(remedy)
+    }
+
+    /// Takes the place of the advice to start the server, which the guard would refuse.
+    fn remedy_for_guard(&self, veto: &GuardVeto) -> IncidentChoice {
+        let host = &self.server.host;
+        let what = match veto {
+            GuardVeto::LostEtcd => format!(
+                "Let {host} reach etcd again. The primary then starts automatically. To see the \
+                 error, run there:"
+            ),
+            GuardVeto::NoLease => format!(
+                "The guard on {host} lets the primary start once it has a lease in etcd. To see why \
+                 it has none, run there:"
+            ),
+            GuardVeto::NoEtcd { .. } => format!(
+                "Restore the quorum of etcd. The primary then starts automatically. To see what its \
+                 guard waits for, run on {host}:"
+            ),
+            GuardVeto::NotRecorded => {
+                return IncidentChoice::new(format!(
+                    "Make {host} a standby. Its guard keeps it from starting as a second primary."
+                ));
+            }
+        };
+        IncidentChoice::with_command(what, "systemctl status 'pointsman-guard-*'")
+    }
+
+    /// What an operator can do if etcd's quorum does not return.
+    pub(crate) fn last_resort(&self) -> Vec<IncidentChoice> {
+        let Some(TroubledServer { host, region, .. }) = &self.survivor else {
+            return Vec::new();
+        };
+
+        let database = &self.database;
+        let mut force = IncidentChoice::with_command(
+            format!(
+                "Only if the other sites are down for long, and not just cut off from this one, \
+                 make {host} the primary. Run there:"
+            ),
+            format!(
+                "sudo pointsman guard {database} {region} --force-primary --reason 'etcd is lost'"
+            ),
+        );
+        force.risk = Some(
+            "Sites that are only cut off may run or promote another primary, whose commits are \
+             then lost."
+                .to_owned(),
+        );
+
+        let mut choices = vec![force];
+        if *region != self.server.region {
+            choices.extend(self.services.iter().map(|service| {
+                IncidentChoice::with_command(
+                    format!("Then move the clients of {service}. Run at every site that is left:"),
+                    format!("pointsman dial {service} {region}=100 --reason 'forced primary'"),
+                )
+            }));
+        }
+        choices
+    }
+
+    /// Whether its guard is the likely cause of an outage.
+    pub(crate) fn is_stopped_by_guard(&self) -> bool {
+        self.guard_veto
+            .as_ref()
+            .is_some_and(GuardVeto::causes_outage)
     }
 
     fn risk_of_remedy(&self) -> Option<&'static str> {
@@ -325,6 +410,28 @@ impl DatabaseTrouble {
             ),
             None => "Let the server accept the login.".to_owned(),
         }
+    }
+}
+
+impl GuardExposure {
+    /// The sentences for the incident of a lost site.
+    pub(crate) fn describe(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if !self.standing_down.is_empty() {
+            sentences.push(format!(
+                "For {}, the primary's guard stands down, so that one more fault does not stop the \
+                 database. A failover needs an approval meanwhile.",
+                some_quoted(&self.standing_down, "database")
+            ));
+        }
+        if !self.stopped_without_etcd.is_empty() {
+            sentences.push(format!(
+                "One more fault can stop {}: if etcd is lost while a site is away, the guard stops \
+                 the primary.",
+                some_quoted(&self.stopped_without_etcd, "database")
+            ));
+        }
+        sentences
     }
 }
 

@@ -210,6 +210,9 @@ impl<'a> Fault<'a> {
         let mut choices: Vec<IncidentChoice> = Vec::new();
         for fault in self.to_repair().take(REMEDIES_MAX) {
             choices.extend(fault.own_remedies());
+
+            let databases = fault.databases.iter().take(REMEDIES_MAX);
+            choices.extend(databases.flat_map(|it| it.last_resort()));
         }
 
         let mut outages = self.outages();
@@ -239,7 +242,9 @@ impl<'a> Fault<'a> {
         let is_separate = |it: &&&DatabaseTrouble| {
             let is_stopped = matches!(it.kind, TroubleKind::ServerDown)
                 && it.server.symptom == ServerSymptom::Refuses;
-            it.waits_for_standby() || (is_stopped && self.databases.len() == 1)
+            it.waits_for_standby()
+                || it.is_stopped_by_guard()
+                || (is_stopped && self.databases.len() == 1)
         };
         let separate = self.databases.iter().filter(is_separate);
         let mut choices = Vec::from_iter(separate.filter_map(|it| it.remedy()).take(REMEDIES_MAX));

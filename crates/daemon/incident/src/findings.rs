@@ -11,8 +11,8 @@ use pointsman_base::Timestamp;
 use pointsman_order::{OrderKind, command, suggested};
 
 pub use self::databases::{
-    DatabaseAlert, DatabaseTrouble, RejoinProgress, ServerDuty, ServerSymptom, TroubleKind,
-    TroubledServer,
+    DatabaseAlert, DatabaseTrouble, GuardExposure, GuardVeto, RejoinProgress, ServerDuty,
+    ServerSymptom, TroubleKind, TroubledServer,
 };
 pub use self::obstacles::{Obstacle, PromotionDelay};
 pub use self::partial::{CheckSymptom, CheckTrouble, SilentNameServer};
@@ -57,6 +57,8 @@ pub struct Findings {
     pub waiting: Vec<WaitingExecution>,
     /// The other sites that are not connected to the shared store.
     pub lost_sites: Vec<LostSite>,
+    /// What their absence means for the databases that have guards.
+    pub exposure: GuardExposure,
     /// What keeps this site from judging or acting.
     pub obstacles: Vec<Obstacle>,
     /// The workflows for which the next outage would go worse than usual.

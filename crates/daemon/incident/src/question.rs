@@ -188,6 +188,10 @@ impl OpenQuestion {
                 "The stage `{name}` was {why}. It can still be approved: {}",
                 decision.declined_question.as_deref().unwrap_or_default()
             ),
+            StageState::Failed if decision.is_repeated => format!(
+                "The stage `{name}` has failed, and Pointsman keeps trying it while the outage \
+                 lasts: {why}"
+            ),
             StageState::Failed => format!("Pointsman has given up the stage `{name}`: {why}"),
             StageState::Fenced => {
                 format!("Something else controls the target of the stage `{name}`: {why}")

@@ -229,6 +229,9 @@ fn describe_ended(condition: &Condition, site: &str) -> String {
         Condition::Stranded(name) | Condition::Tied(name) | Condition::ManyTied(name) => {
             format!("{site} no longer waits for an order to move `{name}`")
         }
+        Condition::StoppedByGuard(database) => {
+            format!("no guard keeps the primary of `{database}` stopped any more")
+        }
         Condition::Outdated => format!("{site} answers all services again"),
         Condition::Disk => format!("{site} stores its state again"),
         Condition::Unjudged(region) => {

@@ -45,6 +45,7 @@ pub fn trace(findings: &Findings) -> Vec<TracedIncident> {
     // 2. What does Pointsman do about it, and what keeps it from that?
     responses::add(findings, &mut drafts);
     let mut incidents = Vec::from_iter(drafts.into_iter().map(|draft| draft.incident));
+    add_exposure(findings, &mut incidents);
     crate::obstacle::add(findings, &mut incidents);
 
     // 3. What does it mean for the next outage?
@@ -176,6 +177,12 @@ fn of_fault<'a>(findings: &'a Findings, fault: Fault<'a>) -> Draft<'a> {
         let stopped = part.databases.iter().filter(|it| it.kind.affects_clients());
         let topics = stopped.map(|it| IncidentTopic::Database(it.database.clone()));
         incident.topics.extend(topics);
+
+        for trouble in part.databases.iter().filter(|it| it.is_stopped_by_guard()) {
+            let condition = Condition::StoppedByGuard(trouble.database.clone());
+            incident.conditions.insert(condition.clone());
+            incident.topics.insert(IncidentTopic::Obstacle(condition));
+        }
     }
 
     let mut details = Vec::new();
@@ -311,6 +318,14 @@ fn add_lost_sites(findings: &Findings, drafts: &mut Vec<Draft<'_>>) {
             Some(draft) => draft.incident.view.sites.push(site.name.clone()),
             None => drafts.push(of_lost_site(findings, site).into()),
         }
+    }
+}
+
+/// The page of an outage has more urgent things to say.
+fn add_exposure(findings: &Findings, incidents: &mut [TracedIncident]) {
+    let mut views = incidents.iter_mut().map(|incident| &mut incident.view);
+    if let Some(view) = views.find(|it| !it.sites.is_empty() && !it.affects_clients) {
+        view.text.actions.extend(findings.exposure.describe());
     }
 }
 

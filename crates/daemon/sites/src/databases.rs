@@ -1,12 +1,12 @@
 //! What the other sites and the guards know about databases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, Timestamp};
 use pointsman_config::Config;
 use pointsman_store_protocol::guards::{
-    self, GuardReport, GuardRoster, ServerCondition, VouchingGuard, WriterRecord,
+    self, GuardReport, GuardRoster, ServerCondition, StandDownOrder, VouchingGuard, WriterRecord,
 };
 use pointsman_workflow::NodeRole;
 use serde::Deserialize;
@@ -27,13 +27,19 @@ pub(super) struct GuardKeys {
     reports: BTreeMap<String, HeardReport>,
     /// The keys that `--forget` has written since their cluster's record last changed, and when.
     forgotten: BTreeMap<String, Mono>,
+    /// The keys of the orders to stand down.
+    stand_downs: BTreeSet<String>,
+    /// The keys of the leases that have ended, and when this site saw that.
+    ended_leases: BTreeMap<String, Mono>,
 }
 
 /// The part of a guard's record that the sites need.
-#[derive(Deserialize)]
-struct LeaseLength {
-    #[serde(rename = "lease")]
-    seconds: u64,
+#[derive(Default, Deserialize)]
+struct RecordedGuard {
+    /// In seconds.
+    lease: u64,
+    #[serde(default)]
+    can_stand_down: bool,
 }
 
 /// The report of a guard, as this site has heard it.
@@ -45,6 +51,17 @@ pub struct HeardReport {
     pub down_since: Option<Mono>,
     /// When the server began to serve again; `None` if it does not serve, or was not seen down.
     pub back_since: Option<Mono>,
+    /// Set if the server has made progress with its last shutdown.
+    pub shutdown: Option<SlowShutdown>,
+}
+
+/// A shutdown during which a server has kept writing its data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SlowShutdown {
+    /// When it began.
+    pub began: Mono,
+    /// When its guard last reported progress.
+    pub progressed: Mono,
 }
 
 impl GuardKeys {
@@ -56,6 +73,7 @@ impl GuardKeys {
         now: Mono,
     ) -> Option<SitesChange> {
         self.note_forgetting(key, text, now);
+        self.update_indexes(key, text.is_some(), now);
 
         let before = self.reports.remove(key);
         let Some(text) = text else {
@@ -77,8 +95,20 @@ impl GuardKeys {
             (Some(ServerCondition::Serving), Some(before)) => before.back_since,
             _ => None,
         };
+        let shutdown = match (&before, down_since) {
+            (Some(before), Some(began)) if before.report.progress != report.progress => {
+                Some(SlowShutdown {
+                    began,
+                    progressed: now,
+                })
+            }
+            // The server has gone down again.
+            (_, Some(_)) if was_down_since.is_none() => None,
+            _ => before.as_ref().and_then(|before| before.shutdown),
+        };
         let heard = HeardReport {
             report,
+            shutdown,
             down_since,
             back_since,
         };
@@ -90,6 +120,24 @@ impl GuardKeys {
             Some(ServerCondition::Serving | ServerCondition::Failed)
         );
         (has_changed && is_news).then(|| SitesChange::RegionSuspected(region.to_owned()))
+    }
+
+    fn update_indexes(&mut self, key: &str, exists: bool, now: Mono) {
+        let Some(kind) = key.splitn(4, '/').nth(3) else {
+            return;
+        };
+
+        if exists {
+            self.ended_leases.remove(key);
+            if kind == guards::STAND_DOWN {
+                self.stand_downs.insert(key.to_owned());
+            }
+        } else {
+            self.stand_downs.remove(key);
+            if kind.starts_with(guards::LEASES) {
+                self.ended_leases.insert(key.to_owned(), now);
+            }
+        }
     }
 
     fn note_forgetting(&mut self, key: &str, text: Option<&str>, now: Mono) {
@@ -130,11 +178,12 @@ impl GuardKeys {
 
         let mut vouching = Vec::new();
         for (name, record) in self.below(key(guards::RECORDS, "")) {
-            let seconds = from_json(record).map_or(0, |length: LeaseLength| length.seconds);
+            let record: RecordedGuard = from_json(record).unwrap_or_default();
             let heard = self.reports.get(&key(guards::REPORTS, name));
             let position = self.texts.get(&key(guards::POSITIONS, name));
             vouching.push(VouchingGuard {
-                lease: Duration::from_secs(seconds),
+                lease: Duration::from_secs(record.lease),
+                can_stand_down: record.can_stand_down,
                 has_lease: self.texts.contains_key(&key(guards::LEASES, name)),
                 report: heard.map(|it| it.report.clone()).unwrap_or_default(),
                 position: position.and_then(|text| from_json(text)),
@@ -142,11 +191,26 @@ impl GuardKeys {
         }
 
         let withdrawal = self.below(key(guards::UNVERIFIED, "")).next();
+        let forced = self.below(key(guards::FORCED, "")).next();
         GuardRoster {
             vouching,
+            forced: forced.and_then(|(_, text)| from_json(text)),
             withdrawal: withdrawal.map(|(_, why)| why.to_owned()),
+            stood_down: self.why_stood_down(cluster, region).map(str::to_owned),
             is_forgotten: self.forgotten.contains_key(&key(guards::ALLOWED, "")),
         }
+    }
+
+    /// A guard that was downgraded may have left its key, and vouches again.
+    fn why_stood_down(&self, cluster: &str, region: &str) -> Option<&str> {
+        let prefix = guards::of_region("", cluster, region);
+        let vouches = |name: &str| {
+            let record = format!("{prefix}{}{name}", guards::RECORDS);
+            self.texts.contains_key(&record)
+        };
+
+        let mut notes = self.below(format!("{prefix}{}", guards::STOOD_DOWN));
+        notes.find(|(name, _)| !vouches(name)).map(|(_, why)| why)
     }
 }
 
@@ -166,6 +230,8 @@ pub struct GuardCounts {
     pub with_lease: usize,
     /// The region must not run the writer.
     pub is_barred: bool,
+    /// A guard has stood down.
+    pub has_stood_down: bool,
 }
 
 impl Sites {
@@ -175,7 +241,35 @@ impl Sites {
             registered: self.guards.count(cluster, region, guards::RECORDS),
             with_lease: self.guards.count(cluster, region, guards::LEASES),
             is_barred: self.guards.count(cluster, region, guards::BARRED) > 0,
+            has_stood_down: self.guards.why_stood_down(cluster, region).is_some(),
         }
+    }
+
+    /// When a guard in a region last renewed a lease that this site has seen end.
+    pub fn last_renewal(&self, cluster: &str, region: &str) -> Option<Mono> {
+        let prefix = guards::of_region("", cluster, region);
+        let records = self.guards.below(format!("{prefix}{}", guards::RECORDS));
+
+        let renewals = records.filter_map(|(name, record)| {
+            let lease = format!("{prefix}{}{name}", guards::LEASES);
+            let record: RecordedGuard = from_json(record)?;
+            Some(*self.guards.ended_leases.get(&lease)? - Duration::from_secs(record.lease))
+        });
+        renewals.min()
+    }
+
+    /// The databases and regions that have an order to stand down, of any series.
+    pub fn ordered_to_stand_down(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.guards.stand_downs.iter().filter_map(|key| {
+            let mut parts = key.split('/').skip(1);
+            parts.next().zip(parts.next())
+        })
+    }
+
+    /// The order to stand down for the guards in a region, if it belongs to the current series.
+    pub fn stand_down_order(&self, cluster: &str, region: &str) -> Option<StandDownOrder> {
+        let key = guards::of_region("", cluster, region) + guards::STAND_DOWN;
+        StandDownOrder::read(self.guards.texts.get(&key)?, self.record_series()?)
     }
 
     /// The reports of a database's guards in a region, each with the guard's name. There are none
@@ -220,7 +314,7 @@ impl Sites {
         records.map(|(cluster, _)| cluster)
     }
 
-    fn is_copy_current(&self) -> bool {
+    pub(super) fn is_copy_current(&self) -> bool {
         self.cut_off().is_none() && self.current_reports().is_some()
     }
 

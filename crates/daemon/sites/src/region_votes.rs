@@ -249,6 +249,22 @@ impl Sites {
         })
     }
 
+    /// The disconnected sites without which too few could agree on the loss of a region. The list is
+    /// empty if enough are connected, or too few are configured. `None` if this site cannot tell.
+    pub fn missed_voters<'a>(&self, config: &'a Config, region: RegionId) -> Option<Vec<&'a str>> {
+        if !self.is_copy_current() {
+            return None;
+        }
+
+        let voters = configured_voters(config, region);
+        let mut absent =
+            Vec::from_iter(voters.filter(|it| *it != self.name && !self.is_connected(it)));
+        if spare_sites(config, region).is_none_or(|spare| absent.len() <= spare) {
+            absent.clear();
+        }
+        Some(absent)
+    }
+
     /// At the leader: counts the votes on each region, including this site's current `report`, and
     /// shares the result. Returns the flips.
     pub fn judge_regions(&mut self, setup: &Setup, report: SiteReport, now: Now) -> Vec<Flip> {

@@ -6,7 +6,10 @@ use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use crate::position::{GuardPosition, GuardedLog, PrimaryState};
-pub use crate::writer_record::{RecordChange, RecordSeries, WRITERS, WriterRecord};
+pub use crate::stand_down::{STAND_DOWN, STOOD_DOWN, StandDownChange, StandDownOrder};
+pub use crate::writer_record::{
+    FORCED, ForcedPrimary, RecordChange, RecordSeries, WRITERS, WriterRecord,
+};
 
 /// Follows a region's prefix in the key that registers a guard; the guard's name follows.
 pub const RECORDS: &str = "guard/";
@@ -62,9 +65,19 @@ pub struct GuardReport {
     /// The guard has restarted the server so often that it is in a crash loop.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_crashing: bool,
+    /// Changes every few seconds while the server shuts down and keeps writing its data.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub progress: u32,
+    /// Another running guard uses the same keys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_twin: bool,
     /// The last time since the host's boot that the guard has stopped the server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_stop: Option<GuardStop>,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl GuardReport {
@@ -96,8 +109,19 @@ pub struct GuardRoster {
     pub vouching: Vec<VouchingGuard>,
     /// Why another guard does not.
     pub withdrawal: Option<String>,
+    /// Why a guard has stood down.
+    pub stood_down: Option<String>,
     /// An operator has run `pointsman guard --forget` since the writer's record last changed.
     pub is_forgotten: bool,
+    /// An operator has made a server here the writer while etcd had no quorum.
+    pub forced: Option<ForcedPrimary>,
+}
+
+impl GuardRoster {
+    /// Whether a guard has stood down, or would follow an order to.
+    pub fn can_stand_down(&self) -> bool {
+        self.stood_down.is_some() || self.vouching.iter().any(|guard| guard.can_stand_down)
+    }
 }
 
 /// A guard that has a record in etcd.
@@ -107,6 +131,8 @@ pub struct VouchingGuard {
     pub lease: Duration,
     /// That lease has not expired.
     pub has_lease: bool,
+    /// It follows a [`StandDownOrder`].
+    pub can_stand_down: bool,
     /// The default if it reports nothing.
     pub report: GuardReport,
     /// `None` if its server is no primary, or its release publishes no position.

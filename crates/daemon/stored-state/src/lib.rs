@@ -8,6 +8,7 @@
 
 pub mod guards;
 mod position;
+mod stand_down;
 mod state_key;
 mod stored;
 mod writer_record;

@@ -5,7 +5,7 @@
 //! `head`. An earlier release drops that number with its first write, and so does the restore of a
 //! site's copy. All records are void from then on, and the next leader begins a new series.
 
-use pointsman_base::Token;
+use pointsman_base::{Timestamp, Token};
 use serde::{Deserialize, Serialize};
 
 /// Prefix of the records' keys; the cluster's name follows. A guard may write only below
@@ -45,6 +45,8 @@ pub struct RecordChange {
     pub to: Option<WriterRecord>,
     /// The region of a writer that a promotion by hand has replaced.
     pub barred: Option<String>,
+    /// The operator's order that the change applies.
+    pub forced: Option<ForcedPrimary>,
 }
 
 /// The part of the key `head` that names the current series.
@@ -89,5 +91,35 @@ impl WriterRecord {
             Some(server) => format!("{} ({server})", self.region),
             None => self.region.clone(),
         }
+    }
+}
+
+/// Follows a region's prefix in the key of a [`ForcedPrimary`]; the guard's name follows.
+pub const FORCED: &str = "forced/";
+
+/// The order of `pointsman guard --force-primary`. The server's host keeps it in a file, and the
+/// guard copies it to etcd as soon as it can.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ForcedPrimary {
+    /// When it was given.
+    pub at: Timestamp,
+    /// The operator's reason.
+    pub reason: String,
+    /// The last record that the guard had read; `None` if it has read none since the host's boot.
+    #[serde(default)]
+    pub overrides: Option<WriterRecord>,
+}
+
+impl ForcedPrimary {
+    /// Whether the sites have written this record without the operator knowing of it.
+    pub fn is_outdated_by(&self, record: &WriterRecord) -> bool {
+        self.overrides.as_ref().is_some_and(|known| {
+            // A leader removes this field on its own, which moves nothing.
+            let without_note = |record: &WriterRecord| WriterRecord {
+                unfenced: None,
+                ..record.clone()
+            };
+            without_note(known) != without_note(record)
+        })
     }
 }

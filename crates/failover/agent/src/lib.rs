@@ -31,8 +31,9 @@ mod worker;
 pub use bus::{Restart, Taker, Tried, try_agents};
 pub use database::discard;
 pub use guard::{
-    GuardSettings, GuardedServer, Guards, Reach, RegisteredGuard, Registration, ServerProcess,
-    ServerProgram, Supervisor, UnitExit, UnitJob, UnitPhase, UnitStatus, forget, registered_guards,
+    FORCED_STATUS, GuardSettings, GuardedServer, Guards, Reach, RegisteredGuard, Registration,
+    ServerProcess, ServerProgram, Supervisor, UnitExit, UnitJob, UnitPhase, UnitStatus, forget,
+    last_writer_record, registered_guards,
 };
 pub use patronictl::Patronictl;
 pub use pointsman_attempt::{HostAnswer, HostOrder};
@@ -50,7 +51,7 @@ use pointsman_attempt::{CallResult, StageMemory, not_applied, unknown};
 use pointsman_config::{Config, DatabaseHost, OutboundProxy};
 use pointsman_io::{Clock, Net};
 use pointsman_promotion::{MissedWriter, WriterHistory};
-use pointsman_store_protocol::guards::RecordChange;
+use pointsman_store_protocol::guards::{RecordChange, StandDownChange};
 use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Op, Outcome, Provider, RetryAdvice};
 
 /// All agents of this process.
@@ -210,6 +211,15 @@ impl Agents {
         site: &'a str,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(pointsman_attempt::change_record(self, change, site))
+    }
+
+    /// See [`pointsman_attempt::change_stand_down`].
+    pub fn change_stand_down<'a>(
+        &'a self,
+        change: &'a StandDownChange,
+        site: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(pointsman_attempt::change_stand_down(self, change, site))
     }
 
     /// See [`pointsman_attempt::lift_unneeded_bar`].

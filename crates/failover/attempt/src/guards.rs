@@ -18,7 +18,7 @@ use std::time::Duration;
 use pointsman_etcd_protocol::below;
 use pointsman_guard::{ALLOWED, BARRED, Bar, StoredGuards, VOIDED};
 use pointsman_promotion::RegionGuards;
-use pointsman_store_protocol::guards::{POSITIONS, of_cluster, of_region};
+use pointsman_store_protocol::guards::{FORCED, POSITIONS, STAND_DOWN, of_cluster, of_region};
 use pointsman_workflow::DatabaseOp;
 
 pub(crate) use self::closing::{Closure, SeenGuards};
@@ -58,7 +58,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             let within_region = key.strip_prefix(&prefix).and_then(|it| it.split_once('/'));
             match within_region.map_or("", |(_, rest)| rest) {
                 BARRED => !Bar::read(text, 0).rebuilt,
-                ALLOWED | VOIDED => false,
+                ALLOWED | STAND_DOWN | VOIDED => false,
                 other => !other.starts_with(POSITIONS),
             }
         };
@@ -93,6 +93,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             lease_length,
             would_stop_writer: stored.lacks_lease(false),
             has_working_writer,
+            stood_down: stored.why_stood_down().map(str::to_owned),
         }
     }
 
@@ -105,6 +106,14 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
 
     pub(crate) fn bar_key(&self, region: &str) -> String {
         format!("{}{BARRED}", self.prefix_of(region))
+    }
+
+    pub(crate) fn forced_prefix(&self, region: &str) -> String {
+        format!("{}{FORCED}", self.prefix_of(region))
+    }
+
+    pub(crate) fn stand_down_key(&self, region: &str) -> String {
+        format!("{}{STAND_DOWN}", self.prefix_of(region))
     }
 
     fn prefix_of(&self, region: &str) -> String {

@@ -53,7 +53,7 @@ pub use platform::{
 };
 pub use preparation::prepare;
 pub use pulse::Pulse;
-pub use record_upkeep::change_record;
+pub use record_upkeep::{change_record, change_stand_down};
 pub use reopen::reopen;
 pub use server::{Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
 pub use shelf::SessionShelf;

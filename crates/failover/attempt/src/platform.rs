@@ -10,7 +10,7 @@ use pointsman_etcd_protocol::{ConnectionChoice, EtcdError, EtcdRequest, EtcdResp
 use pointsman_promotion::{
     AttemptPlan, AttemptVerdict, BarPlan, Declaration, ProviderChange, ServerId, Snapshot, Step,
 };
-use pointsman_store_protocol::guards::RecordChange;
+use pointsman_store_protocol::guards::{RecordChange, StandDownChange};
 use pointsman_workflow::{PlannedAgent, ReadinessFinding, RetryAdvice};
 
 pub use self::task::{STATEMENT_TIME_MAX, Task, inspection, pause};
@@ -226,6 +226,8 @@ pub enum AttemptProgress<'a> {
     },
     /// The leader has changed the record of a writer between two moves.
     Recorded(&'a RecordChange),
+    /// The leader has told guards to stand down, or to vouch again.
+    StandDownChanged(&'a StandDownChange),
     /// The writer has made no checkpoint before its shutdown, for this reason.
     NoCheckpoint(&'a str),
     /// A writer that an earlier attempt has shut down cannot be started, for this reason.

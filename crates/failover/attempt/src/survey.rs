@@ -300,6 +300,7 @@ impl<'a, S: ServerSession> Survey<'a, S> {
             let guards = guards.judge(task.op, region, &stored).await;
 
             absence.guarded = guards.lease_length.is_some();
+            absence.stood_down = guards.stood_down;
             absence.serves_clients = absence.down && guards.has_working_writer;
         }
     }
@@ -348,6 +349,7 @@ fn absence(failure: &Failure) -> Absence {
         denied: failure.class == FailureClass::Denied,
         garbled: failure.class == FailureClass::Malformed,
         guarded: false,
+        stood_down: None,
         serves_clients: false,
         guarded_logs: Vec::new(),
         stuck: None,

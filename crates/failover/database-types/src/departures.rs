@@ -57,6 +57,14 @@ impl Departures {
         self.left.get(region).copied()
     }
 
+    /// When a region was left, unless that move was routine.
+    pub fn fled(&self, region: &str) -> Option<Timestamp> {
+        if self.left_routinely.contains(region) {
+            return None;
+        }
+        self.left(region)
+    }
+
     /// When a region was left, if that still keeps this trigger from moving back.
     pub fn cooldown_since(
         &self,

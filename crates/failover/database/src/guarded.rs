@@ -92,6 +92,12 @@ impl GuardComparison {
 /// The verdict that one round suggests, and how long the rounds must keep suggesting it.
 fn suggest(roster: &GuardRoster, commits: CommitsSeen) -> Option<(GuardVerdict, Duration)> {
     let guards = &roster.vouching;
+    if guards.iter().any(|it| it.report.has_twin) {
+        let why = "another running guard has the same name, as after cloning a host".to_owned();
+        let verdict = GuardVerdict::Unreliable(GuardGap::Withdrawn { why });
+        return (commits != CommitsSeen::No).then_some((verdict, Duration::ZERO));
+    }
+
     if guards.iter().any(|it| it.report.has_running_primary()) {
         return Some((GuardVerdict::Reliable, Duration::ZERO));
     }
@@ -133,10 +139,10 @@ mod tests {
     use super::*;
 
     /// The guard reports a `p`rimary, a standb`y`, a `s`topped server, one that is about to st`o`p,
-    /// or is `m`ute. Or it has no `l`ease, has `w`ithdrawn, or is not installed (`-`).
+    /// or is `m`ute. Or it has no `l`ease, has `w`ithdrawn, has a `t`win, or is not installed (`-`).
     fn roster(letter: char) -> GuardRoster {
         let condition = match letter {
-            'p' | 'y' => Some(ServerCondition::Serving),
+            'p' | 'y' | 't' => Some(ServerCondition::Serving),
             's' | 'o' => Some(ServerCondition::Stopped),
             _ => None,
         };
@@ -144,16 +150,20 @@ mod tests {
             position: None,
             lease: Duration::from_secs(18),
             has_lease: letter != 'l',
+            can_stand_down: true,
             report: GuardReport {
                 condition,
                 is_standby: letter == 'y',
                 is_responsive: letter == 'o',
+                has_twin: letter == 't',
                 ..GuardReport::default()
             },
         };
 
         GuardRoster {
             is_forgotten: false,
+            forced: None,
+            stood_down: None,
             vouching: Vec::from_iter((!"w-".contains(letter)).then_some(guard)),
             withdrawal: (letter == 'w').then(|| "outside".to_owned()),
         }
@@ -191,6 +201,7 @@ mod tests {
             ("sss---", "..!!!."),
             ("sssMMMM", "..!!!!!"),
             ("lllllll", "......!"),
+            ("pttTTP", ".!!!!."),
         ];
         for (rounds, expected) in table {
             assert_eq!(verdicts(rounds, CommitsSeen::Here), expected, "{rounds}");

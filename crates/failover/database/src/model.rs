@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_cluster::{
@@ -116,6 +117,13 @@ impl DatabaseModel {
     /// When the writer has come to its region; `None` if it was never seen elsewhere.
     pub fn writer_moved(&self) -> Option<Timestamp> {
         self.writer.record()?.moved
+    }
+
+    /// For how long the writer had been away when it came back to its region; `None` if it had not
+    /// left that region because of a fault.
+    pub fn writer_came_back_after(&self) -> Option<Duration> {
+        let record = self.writer.record()?;
+        Some(record.moved?.duration_since(record.fled?).unsigned_abs())
     }
 
     /// The regions that the writer has left.

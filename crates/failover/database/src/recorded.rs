@@ -4,6 +4,7 @@
 //! the moves that operators make by hand.
 
 use pointsman_base::Timestamp;
+use pointsman_database_types::NodeRole;
 use pointsman_stored_state::guards::{GuardRoster, WriterRecord};
 
 use crate::{DatabaseModel, Hearsay, Topology};
@@ -23,6 +24,13 @@ pub enum RecordVerdict {
         /// The recorded writer.
         old: usize,
     },
+    /// An operator has forced this writer, which replaces the old one even if that is running.
+    Forced {
+        /// The forced server.
+        new: usize,
+        /// The server in another region that was the writer, unless it is a standby now.
+        old: Option<usize>,
+    },
     /// This server accepts writes, but the recorded writer may do so too, or has done so since.
     Disputed(usize),
 }
@@ -37,6 +45,10 @@ impl DatabaseModel {
         let Some(topology) = self.topology() else {
             return RecordVerdict::Stays;
         };
+
+        if let Some(verdict) = judge_forced_primary(topology, record, hearsay) {
+            return verdict;
+        }
 
         // 1. Is there exactly one writer? Several have an alert of their own.
         let [writer] = topology.unfenced_primaries()[..] else {
@@ -124,6 +136,44 @@ impl DatabaseModel {
         }
         RecordVerdict::Replaces { new, old }
     }
+}
+
+/// `None` unless the record must follow an order of `pointsman guard --force-primary`.
+fn judge_forced_primary(
+    topology: Topology<'_>,
+    record: Option<&WriterRecord>,
+    hearsay: &Hearsay<'_>,
+) -> Option<RecordVerdict> {
+    let primaries = topology.unfenced_primaries();
+    let forced = primaries.iter().filter_map(|server| {
+        let roster = hearsay.guards.get(topology.region(*server))?;
+        Some((*server, roster.forced.as_ref()?))
+    });
+
+    // If operators have forced two servers, only they can choose.
+    let [(new, order)] = Vec::from_iter(forced)[..] else {
+        return None;
+    };
+    let is_recorded = |server: usize| {
+        record.is_some_and(|it| it.names(topology.region(server), Some(&topology.address(server))))
+    };
+    if is_recorded(new) || record.is_some_and(|it| order.is_outdated_by(it)) {
+        return None;
+    }
+
+    let may_write = |server: &usize| {
+        topology.region(*server) != topology.region(new)
+            && (record.is_none() || is_recorded(*server))
+            && topology.role(*server) != NodeRole::Standby
+    };
+    let old = topology.servers().find(may_write);
+
+    // The running writer may have been promoted while the forced server's host was away.
+    let is_blind = order.overrides.is_none() && record.is_some();
+    if is_blind && old.is_some_and(|old| primaries.contains(&old)) {
+        return None;
+    }
+    Some(RecordVerdict::Forced { new, old })
 }
 
 /// Whether another site has seen a writer that it has lost since, after a promotion.

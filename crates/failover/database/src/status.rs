@@ -98,6 +98,8 @@ pub enum GuardState {
     Barred,
     /// A guard's lease has expired.
     NoLease,
+    /// A guard has stood down, so no promotion relies on it.
+    StoodDown,
     /// Only some servers have a guard.
     Incomplete,
     /// The guards do not watch the server that commits, so no promotion relies on them.

@@ -21,6 +21,9 @@ pub(crate) struct WriterRecord {
     /// order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) moved: Option<Timestamp>,
+    /// When it had last left its present region, unless that move was routine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fled: Option<Timestamp>,
 }
 
 /// The location of one database's writer.
@@ -85,6 +88,7 @@ impl WriterLocation {
                 region: region.to_owned(),
                 left: Departures::default(),
                 moved: None,
+                fled: None,
             });
             return Sighting::First;
         };
@@ -92,6 +96,7 @@ impl WriterLocation {
             return Sighting::Unchanged;
         }
 
+        record.fled = record.left.fled(region);
         record.left.leave(&record.region, now);
         record.left.forget(|left| left == region);
         region.clone_into(&mut record.region);

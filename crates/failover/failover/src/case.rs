@@ -1,5 +1,7 @@
 //! The facts that a failover decision is based on.
 
+use std::time::Duration;
+
 use pointsman_base::{Health, Mono, RegionId, Timestamp};
 use pointsman_config::{Config, Trigger};
 use pointsman_policy::{Eligibility, Override};
@@ -112,6 +114,16 @@ pub struct SourceRegion<'a> {
     pub bystander: Option<&'a str>,
     /// The writers in this region that are down, and may be back soon.
     pub recoveries: Vec<WriterRecovery<'a>>,
+    /// Set if the scope has writers in this region, and none of their hosts answers.
+    pub lost_hosts: Option<LostHosts>,
+}
+
+/// The writers of a region whose hosts do not answer.
+#[derive(Clone, Copy, Debug)]
+pub struct LostHosts {
+    /// The shortest time for which one of them had been away, when it came back to the region after
+    /// a failover.
+    pub came_back_after: Option<Duration>,
 }
 
 /// The region that would take over.

@@ -35,7 +35,8 @@ mod vetoes;
 
 pub use bounds::RecoveryBounds;
 pub use case::{
-    Case, FlipCase, FollowerCase, Precedent, ScopeFacts, SourceRegion, SwitchoverCase, TargetRegion,
+    Case, FlipCase, FollowerCase, LostHosts, Precedent, ScopeFacts, SourceRegion, SwitchoverCase,
+    TargetRegion,
 };
 pub use choice::{TargetFacts, choose_direction};
 pub use decide::decide;

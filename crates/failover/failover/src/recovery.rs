@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, show_span};
 
+/// A shutdown that makes progress may take this many times as long as a usual restart.
+const SLOW_SHUTDOWN_FACTOR: u32 = 10;
+/// A shutdown no longer counts as making progress after this time without a report of it.
+const PROGRESS_LASTS: Duration = Duration::from_secs(10);
+
 /// A writer that is down, and that may be back soon without a failover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriterRecovery<'a> {
@@ -16,6 +21,8 @@ pub struct WriterRecovery<'a> {
     pub since: Mono,
     /// How long a restart of the database is expected to take at most.
     pub restart_time: Duration,
+    /// For how long its guard has seen the writer make progress with its shutdown.
+    pub shutdown_took: Duration,
 }
 
 /// What is happening to a writer that is down.
@@ -34,7 +41,20 @@ pub enum RecoveryKind {
 impl WriterRecovery<'_> {
     /// How long the writer may be down without being replaced.
     fn grace(&self) -> Duration {
-        self.restart_time * 5 / 2
+        self.restart_time * 5 / 2 + self.excused_shutdown()
+    }
+
+    fn excused_shutdown(&self) -> Duration {
+        self.shutdown_took
+            .min(self.restart_time * SLOW_SHUTDOWN_FACTOR)
+    }
+
+    /// Whether the writer is down only because its shutdown has much to write. An operator has begun
+    /// that shutdown, so nobody needs to be woken.
+    pub fn is_progressing(&self, now: Mono) -> bool {
+        !self.shutdown_took.is_zero()
+            && self.kind != RecoveryKind::Started
+            && now < self.since + self.excused_shutdown() + PROGRESS_LASTS
     }
 
     /// Whether a failover still waits for this writer. `overdue_for`: how long ago the trigger's
@@ -58,7 +78,7 @@ impl WriterRecovery<'_> {
 
 impl fmt::Display for WriterRecovery<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let grace = show_span(self.grace());
+        let grace = show_span(Duration::from_secs(self.grace().as_secs()));
 
         write!(f, "the primary of `{}` ", self.database)?;
         match self.kind {
@@ -82,10 +102,19 @@ mod tests {
             kind: RecoveryKind::Starting,
             since: Mono(seconds(100)),
             restart_time: seconds(10),
+            shutdown_took: Duration::ZERO,
         };
 
         assert!(recovery.is_awaited(seconds(24), Mono(seconds(124))));
         assert!(!recovery.is_awaited(seconds(0), Mono(seconds(125))));
         assert!(!recovery.is_awaited(seconds(25), Mono(seconds(101))));
+
+        let endless = WriterRecovery {
+            shutdown_took: seconds(1000),
+            ..recovery
+        };
+        assert!(endless.is_awaited(seconds(120), Mono(seconds(224))));
+        assert!(!endless.is_awaited(seconds(120), Mono(seconds(225))));
+        assert!(!endless.is_progressing(Mono(seconds(210))));
     }
 }

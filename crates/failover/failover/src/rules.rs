@@ -79,7 +79,9 @@ pub(crate) fn apply_rules<'a>(proposal: &Proposal<'a>, now: Now) -> MoveDecision
         return MoveDecision::Ask(question);
     }
 
-    if let Some(left) = target.cooldown_since {
+    if let Some(left) = target.cooldown_since
+        && !skips_cooldown(trigger, source)
+    {
         return decide_during_cooldown(trigger, source, target, left);
     }
 
@@ -185,6 +187,20 @@ fn drain_question<'a>(
         order,
         holds: source.holds.clone(),
     })
+}
+
+/// The loss of a host is rarely the fault that has just driven the writer out of the target. But a
+/// writer that has already come back within the cooldown may take its fault along, such as a query
+/// that exhausts the memory of every host.
+fn skips_cooldown(trigger: &Trigger, source: &SourceRegion<'_>) -> bool {
+    let Some(lost) = source.lost_hosts else {
+        return false;
+    };
+
+    let is_bouncing = lost
+        .came_back_after
+        .is_some_and(|away| away < trigger.cooldown);
+    trigger.lost_host_skips_cooldown && source.health.is_bad() && !is_bouncing
 }
 
 /// Decides on a move back to a target that the scope left at the time `left`, while the cooldown

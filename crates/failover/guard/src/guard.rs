@@ -1,12 +1,14 @@
 //! The guard as a state machine: it renews its lease, and decides whether the server may run.
 
+mod forced;
 mod recording;
 mod renewing;
+mod standing_down;
 
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
-use pointsman_store_protocol::guards::{GuardReport, GuardStop};
+use pointsman_store_protocol::guards::{ForcedPrimary, GuardReport, GuardStop};
 
 use super::activity::{ServerActivity, ServerEnding};
 use super::exchange::Exchange;
@@ -17,7 +19,8 @@ use super::recorded_writer::RecordedWriter;
 use super::renewal::{Leases, Next, Renewal, State};
 use super::restarts::Restarts;
 use super::role::{GuardedRole, ServerPlacement, ServerSighting};
-use super::rules::{Held, MAY_RUN, Verdict, judge, overdue_after, watchdog_at};
+use super::rules::{FORCED_STATUS, Held, MAY_RUN, Verdict, judge, overdue_after, watchdog_at};
+use super::stand_down::StandDown;
 use super::terms::GuardTerms;
 use super::trust::Trust;
 
@@ -43,8 +46,12 @@ pub struct GuardPredecessor {
     /// The previous process has stopped the server because its permission was about to end at this
     /// time.
     pub permitted_until: Option<Mono>,
+    /// The previous process had stood down, since this revision of etcd.
+    pub stood_down_since: Option<i64>,
     /// The last stop of the server by a guard.
     pub last_stop: Option<GuardStop>,
+    /// An operator's order that is not settled yet. Unlike the rest, it outlasts a reboot.
+    pub forced: Option<ForcedPrimary>,
 }
 
 /// The decisions of one guard process.
@@ -62,6 +69,8 @@ pub struct Guard {
     patroni: PatroniCluster,
     recorded_writer: RecordedWriter,
     positions: Positions,
+    stand_down: StandDown,
+    forced: Option<ForcedPrimary>,
     /// The service manager was told not to start the server as a primary.
     refuses_primary: bool,
     activity: Option<ServerActivity>,
@@ -109,8 +118,19 @@ impl Guard {
         predecessor: GuardPredecessor,
         now: Mono,
     ) -> Self {
+        let is_forced = predecessor.forced.is_some();
+        let mut stood_down_since = predecessor.stood_down_since;
+        let mut exchange = Exchange::default();
+        if is_forced {
+            stood_down_since = None;
+            exchange.output(GuardOutput::Arm(false));
+            exchange.output(GuardOutput::PassOnStandDown(None));
+        }
+
         let held = Held {
-            vouches: predecessor.is_armed,
+            vouches: predecessor.is_armed && !is_forced,
+            is_forced,
+            has_stood_down: stood_down_since.is_some(),
             ..Held::default()
         };
         let mut trust = Trust::new(terms.site_lease);
@@ -118,7 +138,7 @@ impl Guard {
 
         Self {
             trust,
-            exchange: Exchange::default(),
+            exchange,
             phase: Phase::Pausing {
                 until: now + PLACEMENT_WAIT,
             },
@@ -126,6 +146,8 @@ impl Guard {
             patroni: PatroniCluster::default(),
             recorded_writer: RecordedWriter::default(),
             positions: Positions::default(),
+            stand_down: StandDown::new(stood_down_since),
+            forced: predecessor.forced,
             refuses_primary: false,
             activity: None,
             stopped_at: Mono::default(),
@@ -206,6 +228,7 @@ impl Guard {
         self.state.is_data_unused = sighting.is_data_unused;
         self.is_responsive = sighting.is_responsive;
         self.activity = sighting.activity;
+        self.state.report.progress = sighting.progress;
 
         if let Some(activity) = sighting.activity {
             self.restart_if_crashed(activity, now);
@@ -251,6 +274,7 @@ impl Guard {
             *until = now;
         }
         self.state.held.is_leaving = true;
+        self.forget_stand_down();
     }
 
     /// Every site has answered a question of [`GuardOutput::AskSites`], and none reaches etcd. No
@@ -317,6 +341,7 @@ impl Guard {
         let report = &mut state.report;
         report.condition = self.restarts.condition(now);
         report.keeps_crashing = self.restarts.keeps_crashing(now);
+        report.has_twin = state.leases.twin.exists(now);
         report.is_standby = report.condition.is_some() && state.role == GuardedRole::Reader;
         report.is_responsive = report.condition.is_some() && self.is_responsive;
     }
@@ -384,7 +409,7 @@ impl Guard {
         let verdict = judge(&GuardedRole::Writer, held, self.stopped_by(now));
 
         verdict == Verdict::Runs
-            && held.vouches
+            && (held.vouches || held.has_stood_down || held.is_forced)
             && !self.trust.obeys_bar()
             && !self.is_start_refused()
             && !self.is_ending()
@@ -410,7 +435,7 @@ impl Guard {
         let State {
             terms, held, role, ..
         } = &self.state;
-        let runs_as_writer = may_run && role.writes(held.latest);
+        let runs_as_writer = may_run && role.writes(held.latest) && !held.is_forced;
 
         self.exchange.output(GuardOutput::Report {
             may_run,
@@ -450,6 +475,11 @@ impl Guard {
             role
         };
         let verdict = judge(role, held, self.stopped_by(now));
+        if let Verdict::Not(why) = &verdict
+            && self.has_replaced_server()
+        {
+            return self.stop_replaced_server(why.clone());
+        }
 
         // A renewal lets the server start, too, when it gets the first permission.
         self.state.may_have_started |= verdict == Verdict::Runs || held.latest != Mono::default();
@@ -563,7 +593,15 @@ impl Guard {
 /// The line that `systemctl status` shows.
 fn status(verdict: &Verdict, held: &Held, placement: &ServerPlacement) -> String {
     match (verdict, placement) {
+        _ if held.is_forced => FORCED_STATUS.to_owned(),
         (Verdict::Not(why), _) if held.vouches => why.clone(),
+        (Verdict::Not(why), _) if held.has_stood_down => format!(
+            "the guard has stood down, so it stops no running server, but lets none start: {why}"
+        ),
+        (Verdict::Runs, _) if held.has_stood_down => match &held.stand_down_reason {
+            Some(why) => format!("the guard has stood down, because {why}"),
+            None => MAY_RUN.to_owned(),
+        },
         (_, ServerPlacement::Unverified { why, .. }) | (Verdict::Not(why), _) => {
             format!("the server is not guarded: {why}")
         }

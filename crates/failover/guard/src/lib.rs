@@ -16,6 +16,9 @@
 //! withdraws the record before a clean exit, while the server runs where systemd would not stop it,
 //! and once another server has taken its address ([`ServerPlacement`]). Promotions then ask.
 //!
+//! While no unattended failover can start, a guard *stands down*: it withdraws its record too, but
+//! still stops its writer when it reads a bar (`stand_down`).
+//!
 //! If etcd is lost completely, no lease can be renewed. A writer then continues for as long as
 //! every site reports to the guard that it cannot reach etcd either, because no site promotes
 //! without etcd. A site that reconnects waits until such a report has expired before it promotes
@@ -50,9 +53,11 @@ mod renewal;
 mod restarts;
 mod role;
 mod rules;
+mod stand_down;
 mod stored;
 mod terms;
 mod trust;
+mod twin;
 
 pub use activity::{
     ProcessPhase, ServerActivity, ServerEnding, UnitExit, UnitJob, UnitPhase, UnitStatus,
@@ -61,6 +66,7 @@ pub use guard::{Guard, GuardPredecessor};
 pub use output::{GuardOutput, GuardRequestId};
 pub use reading::keys_of_sites;
 pub use role::{GuardedRole, ServerPlacement, ServerSighting};
+pub use rules::FORCED_STATUS;
 pub use stored::{
     ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredPosition,
     StoredReport, VOIDED, Voided, forgetting, unregistering,

@@ -2,6 +2,7 @@
 
 use pointsman_base::Mono;
 use pointsman_etcd_protocol::{ConnectionChoice, EtcdRequest};
+use pointsman_store_protocol::guards::WriterRecord;
 
 /// Identifies a request to etcd, so that its response can be matched.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -56,6 +57,12 @@ pub enum GuardOutput {
     ServerStaysDown(&'static str),
     /// Leave this time for the next process, as [`crate::GuardPredecessor::permitted_until`].
     PassOnPermission(Mono),
+    /// Leave this for the next process, as [`crate::GuardPredecessor::stood_down_since`].
+    PassOnStandDown(Option<i64>),
+    /// Keep this record until the host reboots, for an operator's order that may override it.
+    PassOnRecord(WriterRecord),
+    /// Delete [`crate::GuardPredecessor::forced`], which is settled for this reason.
+    EndForcedOrder(&'static str),
     /// The guard ends although it could not delete its record, for this reason.
     RecordRemains(String),
     /// End the process. An error is the reason why the server must stop.

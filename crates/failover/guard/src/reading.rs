@@ -1,8 +1,11 @@
 //! Reads all inputs of a guard's decision in one transaction.
 
+use std::collections::BTreeMap;
+
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Done, Operation, Range, Transaction};
-use pointsman_store_protocol::guards::{RecordSeries, WriterRecord};
+use pointsman_store_protocol::guards::{RecordSeries, StandDownOrder, WriterRecord};
+use serde::Deserialize;
 
 use super::stored::StoredGuards;
 use super::terms::GuardTerms;
@@ -18,6 +21,8 @@ const UNVERIFIED: &str = "state/store/unverified";
 const SITES: &str = "sites/";
 /// A report has this field while its site has a newer copy than the store.
 const COPY: &str = "copy";
+/// The role in a report of a server that accepts writes.
+const WRITER: &str = "writer";
 
 /// The transaction that reads them. The sites' reports are large, and do not matter to a guard that
 /// has its permission, so they are read only `with_sites`.
@@ -65,16 +70,38 @@ pub(super) fn interpret(terms: &GuardTerms, done: &Done) -> (StoredGuards, Readi
     };
     let series = text_of(HEAD).and_then(RecordSeries::of_head);
     let record = text_of(&WriterRecord::key("", &terms.cluster)).zip(series);
+    let order = stored.stand_down.as_ref().zip(series);
+    let order = order.and_then(|(text, series)| StandDownOrder::read(text, series));
 
     let reading = Reading {
         position,
         has_series: series.is_some(),
         record: record.and_then(|(text, series)| WriterRecord::read(text, series)),
+        stand_down: order.map(|order| order.why),
+        writer_elsewhere: writer_elsewhere(terms, &keys),
         bar: stored.barred.clone(),
         doubt: doubt(&keys),
         overridden: stored.allowed,
     };
     (stored, reading)
+}
+
+/// The part of a site's report that has the role of each database in each region.
+#[derive(Deserialize)]
+struct ReportedRoles {
+    #[serde(default)]
+    databases: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+/// A region other than the guard's in which some site sees the database accept writes.
+fn writer_elsewhere(terms: &GuardTerms, keys: &[(&str, &str)]) -> Option<String> {
+    let reports = keys.iter().filter(|(key, _)| key.starts_with(SITES));
+    let mut roles = reports
+        .filter_map(|(_, text)| serde_json::from_str::<ReportedRoles>(text).ok())
+        .filter_map(|mut report| report.databases.remove(&terms.cluster))
+        .flatten();
+    let found = roles.find(|(region, role)| *region != terms.region && role == WRITER);
+    found.map(|(region, _)| region)
 }
 
 /// The reason for doubting the store that follows from the sites' keys, if there is one.

@@ -30,6 +30,9 @@ pub(super) struct RecordedWriter {
     is_maintained: bool,
     /// etcd went backwards, and the sites have until this time to say so.
     doubted_until: Mono,
+    /// The revision that the key `head` had just after that. No leader writes to a store that has
+    /// lost its state, so the doubt lasts while this is unchanged, as when a site is missing.
+    doubted_head: Option<i64>,
     /// When etcd last refused a read that included the record.
     denied_at: Option<Mono>,
     /// The read that is under way includes the record.
@@ -63,27 +66,36 @@ impl RecordedWriter {
         self.denied_at.is_some() && self.is_maintained
     }
 
-    /// Keeps the last trusted record until this time.
-    pub fn doubt_until(&mut self, until: Mono) {
+    /// The reading shows that etcd went backwards. Keeps the last trusted record until a leader has
+    /// written again, and at least until this time.
+    pub fn note_rollback(&mut self, reading: &Reading, until: Mono) {
         self.doubted_until = until;
+        self.doubted_head = Some(reading.position.head);
     }
 
-    pub fn note_reading(&mut self, reading: &Reading, now: Mono) {
+    /// Returns the record if the guard begins to trust it.
+    pub fn note_reading(&mut self, reading: &Reading, now: Mono) -> Option<WriterRecord> {
         self.is_overridden = reading.overridden;
         self.is_maintained = reading.has_series;
         self.promoted_at
             .take_if(|at| now.since(*at) >= FOLLOWS_PROMOTION_WITHIN);
         if !self.is_asked_for {
-            return;
+            return None;
         }
         self.denied_at = None;
 
         // A guard that holds its permission does not read the sites' reports.
-        let is_doubted = !matches!(reading.doubt, None | Some(Doubt::NoSite));
-        if !is_doubted && now >= self.doubted_until && self.trusted != reading.record {
-            self.trusted.clone_from(&reading.record);
-            self.promoted_at = None;
+        self.doubted_head
+            .take_if(|head| *head != reading.position.head);
+        let is_doubted =
+            self.doubted_head.is_some() || !matches!(reading.doubt, None | Some(Doubt::NoSite));
+        if is_doubted || now < self.doubted_until || self.trusted == reading.record {
+            return None;
         }
+
+        self.trusted.clone_from(&reading.record);
+        self.promoted_at = None;
+        self.trusted.clone()
     }
 
     /// The server has changed from a standby to a primary while it ran.
@@ -104,14 +116,18 @@ impl RecordedWriter {
             return None;
         }
 
-        let writer = self.other(terms)?.name();
-        let GuardTerms {
-            cluster, region, ..
-        } = terms;
-        Some(format!(
-            "the primary of `{cluster}` is in {writer}, so this server may start only as a standby. \
-             If it must be the primary instead, stop the one in {writer}, and run `pointsman guard \
-             {cluster} {region} --forget`"
-        ))
+        Some(refusal_because_of(&self.other(terms)?.name(), terms))
     }
+}
+
+/// Explains that the server may not start as a primary beside this writer.
+pub(super) fn refusal_because_of(writer: &str, terms: &GuardTerms) -> String {
+    let GuardTerms {
+        cluster, region, ..
+    } = terms;
+    format!(
+        "the primary of `{cluster}` is in {writer}, so this server may start only as a standby. If \
+         it must be the primary instead, stop the one in {writer}, and run `pointsman guard \
+         {cluster} {region} --forget`"
+    )
 }

@@ -3,7 +3,9 @@
 use pointsman_base::Mono;
 use pointsman_etcd_protocol::messages::{Compare, Done, Expected, Operation, Range, Transaction};
 use pointsman_etcd_protocol::{EtcdRequest, EtcdResponse};
-use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS, UNVERIFIED};
+use pointsman_store_protocol::guards::{
+    GuardReport, LEASES, RECORDS, REPORTS, STOOD_DOWN, UNVERIFIED,
+};
 
 use super::exchange::Sent;
 use super::role::{GuardedRole, ServerPlacement};
@@ -11,6 +13,7 @@ use super::rules::{Held, Stance, stance};
 use super::stored::{BARRED, GuardRecord, PRESENT, STOPPED, StoredGuards};
 use super::terms::GuardTerms;
 use super::trust::Permission;
+use super::twin::Twin;
 
 /// What outlives a renewal.
 #[derive(Debug)]
@@ -41,13 +44,25 @@ pub(super) struct Leases {
     presence: Option<i64>,
     /// The last read has shown a writer's lease of this process or of an earlier one.
     is_stored: bool,
+    /// This process has written the key of its lease, and has not found it replaced since.
+    is_written: bool,
+    pub twin: Twin,
 }
 
 impl State {
-    /// Records whether etcd still has the lease of an earlier process.
-    pub fn note_leases(&mut self, stored: &StoredGuards) {
-        self.leases.is_stored = stored.leases.contains_key(&self.terms.name);
-        self.held.has_earlier_lease = self.leases.writer.is_none() && self.leases.is_stored;
+    /// Records whether etcd has the lease of another process.
+    pub fn note_leases(&mut self, stored: &StoredGuards, now: Mono) {
+        let leases = &mut self.leases;
+        let stored_lease = stored.leases.get(&self.terms.name);
+        leases.is_stored = stored_lease.is_some();
+        self.held.has_earlier_lease = leases.writer.is_none() && leases.is_stored;
+
+        if let (Some(own), Some(stored_lease)) = (leases.writer, stored_lease)
+            && *stored_lease != own.to_string()
+            && std::mem::take(&mut leases.is_written)
+        {
+            leases.twin.note_replacement(self.terms.lease, now);
+        }
     }
 
     /// Whether the region is barred, and etcd has no lease of this guard any more.
@@ -107,6 +122,7 @@ pub(super) struct Renewal {
     /// The server may accept writes.
     writes: bool,
     permission: Permission,
+    stance: Stance,
     step: Step,
 }
 
@@ -119,17 +135,21 @@ impl Renewal {
         permission: Permission,
     ) -> (Self, Next) {
         let writes = state.role.writes(state.held.latest);
+        let stance = stance(&state.held, &state.placement, &permission, writes);
         let mut renewal = Self {
             stored,
             read,
             writes,
             permission,
+            stance: stance.clone(),
             step: Step::Arming,
         };
 
-        let next = match stance(&state.held, &state.placement, &renewal.permission, writes) {
+        let next = match stance {
             Stance::Vouch => renewal.arm(state),
-            Stance::Withdraw(why) => renewal.withdraw(state, why),
+            Stance::Withdraw(why) => renewal.withdraw(state, why, None),
+            Stance::StandDown(why) => renewal.withdraw(state, None, Some(why)),
+            Stance::StayDown => renewal.done(),
         };
         (renewal, next)
     }
@@ -137,6 +157,10 @@ impl Renewal {
     /// When the read was sent. The permission counts from then.
     pub fn read_at(&self) -> Mono {
         self.read.at
+    }
+
+    pub fn stance(&self) -> &Stance {
+        &self.stance
     }
 
     /// What the read has found.
@@ -195,6 +219,7 @@ impl Renewal {
             }
             Step::Registering => {
                 self.obey_new_bar(state, &response.done()?);
+                state.leases.is_written = true;
                 self.show_presence(state)
             }
             Step::GrantingLastLease => {
@@ -316,10 +341,13 @@ impl Renewal {
     /// The lease of a server that may not write is not renewed, because a promotion waits for it to
     /// expire.
     fn record_without_permission(&mut self, state: &State) -> Next {
-        // etcd has lost the lease, and a promotion must not assume that the server has stopped
-        // while it is still stopping.
-        let has_lease = self.stored.leases.contains_key(&state.terms.name);
-        if self.writes && self.read.is_permitted() && !has_lease {
+        // etcd has lost the lease, or the guard had stood down. A promotion must not assume that the
+        // server has stopped while it is still stopping.
+        let name = &state.terms.name;
+        let begins_to_vouch =
+            !self.stored.guards.contains_key(name) && state.placement != ServerPlacement::Stopped;
+        let may_still_run = self.read.is_permitted() || begins_to_vouch;
+        if self.writes && may_still_run && !self.stored.leases.contains_key(name) {
             return self.grant(state, Step::GrantingLastLease);
         }
 
@@ -400,23 +428,33 @@ impl Renewal {
     }
 
     /// Deletes the record, and reads the bar of a promotion that may have read the record before.
-    fn withdraw(&mut self, state: &State, why: Option<String>) -> Next {
+    /// `unverified` and `stood_down` are the reasons to leave in its place.
+    fn withdraw(
+        &mut self,
+        state: &State,
+        unverified: Option<String>,
+        stood_down: Option<String>,
+    ) -> Next {
         let terms = &state.terms;
         let is_withdrawn = !state.held.vouches
             && !self.stored.guards.contains_key(&terms.name)
-            && self.stored.unverified.get(&terms.name) == why.as_ref();
+            && self.stored.unverified.get(&terms.name) == unverified.as_ref()
+            && self.stored.stood_down.get(&terms.name) == stood_down.as_ref();
         if is_withdrawn {
             return self.done();
         }
 
-        let note = match why {
-            Some(why) => Operation::put(terms.own_key(UNVERIFIED), why, 0),
-            None => delete(terms.own_key(UNVERIFIED)),
+        let note = |kind, why| match why {
+            Some(why) => Operation::put(terms.own_key(kind), why, 0),
+            None => delete(terms.own_key(kind)),
         };
-        self.transact(
-            Step::Withdrawing,
-            [delete(terms.own_key(RECORDS)), note, get_bar(terms)],
-        )
+        let changes = [
+            delete(terms.own_key(RECORDS)),
+            note(UNVERIFIED, unverified),
+            note(STOOD_DOWN, stood_down),
+            get_bar(terms),
+        ];
+        self.transact(Step::Withdrawing, changes)
     }
 
     fn disarm(&mut self, state: &State, withdrawal: &Done) -> Next {
@@ -489,17 +527,19 @@ fn record(state: &State) -> GuardRecord {
         can_withdraw: terms.can_withdraw,
         shows_presence: true,
         publishes_position: true,
+        can_stand_down: terms.can_withdraw,
         is_record_denied: state.is_record_denied,
         setup: terms.setup.clone(),
     }
 }
 
-fn registration(state: &State) -> [Operation; 2] {
+fn registration(state: &State) -> [Operation; 3] {
     let terms = &state.terms;
     let record = serde_json::json!(record(state)).to_string();
     [
         Operation::put(terms.own_key(RECORDS), record, 0),
         delete(terms.own_key(UNVERIFIED)),
+        delete(terms.own_key(STOOD_DOWN)),
     ]
 }
 

@@ -15,6 +15,8 @@ pub struct ServerSighting {
     pub activity: Option<ServerActivity>,
     /// The server has finished its start, and is not frozen.
     pub is_responsive: bool,
+    /// Changes every few seconds while the server shuts down and keeps writing its data.
+    pub progress: u32,
     /// The server's unit has no process, and no other process uses the server's data.
     pub is_data_unused: bool,
 }

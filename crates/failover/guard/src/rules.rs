@@ -19,11 +19,20 @@ const URGENT_WITHIN: Duration = Duration::from_secs(5);
 /// The status of a guard that has nothing else to report.
 pub(super) const MAY_RUN: &str = "the server may run";
 
+/// The status of a guard whose server an operator has forced to be the writer.
+pub const FORCED_STATUS: &str = "an operator has forced this server to be the primary, and the sites have not recorded that yet";
+
 /// What the guard has been granted.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Held {
     /// etcd may have the guard's record, so a promotion may rely on the guard.
     pub vouches: bool,
+    /// An operator has forced the server to be the writer, so it runs without a permission.
+    pub is_forced: bool,
+    /// The guard has withdrawn only because it was to stand down.
+    pub has_stood_down: bool,
+    /// Why it should stand down, according to the last read.
+    pub stand_down_reason: Option<String>,
     /// The guard was asked to stop.
     pub is_leaving: bool,
     /// Until when a writer may run; `None` if no permission was granted
@@ -97,7 +106,7 @@ pub(super) enum Verdict {
 /// Decides whether the server may run. `by`: when the server would have stopped if the stop began
 /// now.
 pub(super) fn judge(role: &GuardedRole, held: &Held, by: Mono) -> Verdict {
-    if !role.writes(held.latest) {
+    if held.is_forced || !role.writes(held.latest) {
         return Verdict::Runs;
     }
 
@@ -165,11 +174,15 @@ pub(super) fn overdue_after(held: &Held, by: Mono) -> Duration {
 }
 
 /// What a renewal does with the guard's record.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Stance {
     Vouch,
     /// With the reason, unless the guard is only starting or stopping.
     Withdraw(Option<String>),
+    /// Withdraw for this reason, but keep obeying bars.
+    StandDown(String),
+    /// The guard has stood down, and cannot vouch again yet.
+    StayDown,
 }
 
 /// `writes`: the server may accept writes.
@@ -179,17 +192,36 @@ pub(super) fn stance(
     permission: &Permission,
     writes: bool,
 ) -> Stance {
+    if held.is_forced {
+        return Stance::Withdraw(Some(FORCED_STATUS.to_owned()));
+    }
+
     let bar = match permission {
         Permission::Barred(by) if writes && *placement != ServerPlacement::Stopped => Some(by),
         _ => None,
     };
+    if let Some(why) = &held.stand_down_reason
+        && *permission == Permission::Granted
+        && *placement == ServerPlacement::Inside
+        && !held.is_leaving
+    {
+        return Stance::StandDown(why.clone());
+    }
+
+    let is_withheld = matches!(permission, Permission::Withheld(_));
+    let is_unplaced = *placement == ServerPlacement::Unknown;
+
     match (placement, bar) {
         // A promotion may already rely on the record.
         (_, Some(_)) if held.vouches => Stance::Vouch,
         _ if held.is_leaving => Stance::Withdraw(None),
         (ServerPlacement::Unverified { why, .. }, _) => Stance::Withdraw(Some(why.clone())),
+        // Nothing is lost by vouching for a stopped server, and a failover then needs no approval.
         (ServerPlacement::Stopped, _) => Stance::Vouch,
         _ if held.vouches => Stance::Vouch,
+        _ if held.has_stood_down && (bar.is_some() || is_withheld || is_unplaced) => {
+            Stance::StayDown
+        }
         (ServerPlacement::Unknown, _) => Stance::Withdraw(Some(
             "it has not found the server's process: check that its user can read the password and \
              log in"
@@ -199,7 +231,7 @@ pub(super) fn stance(
         (_, Some(by)) => Stance::Withdraw(Some(format!(
             "{by} has moved the primary to another region. Make this server a standby"
         ))),
-        _ if matches!(permission, Permission::Withheld(_)) => Stance::Withdraw(None),
+        _ if is_withheld => Stance::Withdraw(None),
         _ => Stance::Vouch,
     }
 }

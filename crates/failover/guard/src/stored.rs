@@ -7,7 +7,8 @@ use pointsman_base::Timestamp;
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Operation, Pair, Range, Transaction};
 use pointsman_store_protocol::guards::{
-    GuardPosition, GuardReport, LEASES, POSITIONS, RECORDS, REPORTS, UNVERIFIED,
+    FORCED, ForcedPrimary, GuardPosition, GuardReport, LEASES, POSITIONS, RECORDS, REPORTS,
+    STAND_DOWN, STOOD_DOWN, UNVERIFIED,
 };
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +37,9 @@ pub fn forgetting(prefix: &str, lease: i64) -> Transaction {
     Transaction::of([
         Operation::Delete(below(&format!("{prefix}{RECORDS}"))),
         Operation::Delete(below(&format!("{prefix}{UNVERIFIED}"))),
+        Operation::Delete(below(&format!("{prefix}{STOOD_DOWN}"))),
         Operation::Delete(below(&format!("{prefix}{POSITIONS}"))),
+        Operation::Delete(below(&format!("{prefix}{FORCED}"))),
         Operation::Delete(Range::key(format!("{prefix}{BARRED}"))),
         Operation::put(format!("{prefix}{ALLOWED}"), String::new(), lease),
     ])
@@ -58,6 +61,9 @@ pub struct GuardRecord {
     /// not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub publishes_position: bool,
+    /// It follows the leader's order to stand down. Guards of earlier releases do not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_stand_down: bool,
     /// Its role in etcd does not let it read the record of the writer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_record_denied: bool,
@@ -89,6 +95,12 @@ pub struct StoredGuards {
     pub present: BTreeSet<String>,
     /// The guards that do not vouch for their server, each with the reason.
     pub unverified: BTreeMap<String, String>,
+    /// The guards that have stood down, each with the reason.
+    pub stood_down: BTreeMap<String, String>,
+    /// The guards whose servers an operator has forced to be the writer.
+    pub forced: BTreeMap<String, ForcedPrimary>,
+    /// The text of the leader's order to stand down, which may be void.
+    pub stand_down: Option<String>,
     /// What the guards report about their servers.
     pub reports: BTreeMap<String, StoredReport>,
     /// The positions of the servers that are primaries, or were when their guards last reported.
@@ -207,6 +219,12 @@ impl StoredGuards {
                 stored.present.insert(name.to_owned());
             } else if let Some(name) = key.strip_prefix(UNVERIFIED) {
                 stored.unverified.insert(name.to_owned(), text.to_owned());
+            } else if let Some(name) = key.strip_prefix(STOOD_DOWN) {
+                stored.stood_down.insert(name.to_owned(), text.to_owned());
+            } else if let Some(name) = key.strip_prefix(FORCED)
+                && let Ok(order) = serde_json::from_str(text)
+            {
+                stored.forced.insert(name.to_owned(), order);
             } else if let Some(name) = key.strip_prefix(REPORTS) {
                 let report = StoredReport {
                     report: serde_json::from_str(text).unwrap_or_default(),
@@ -226,6 +244,8 @@ impl StoredGuards {
                 stored.stopped.insert(name.to_owned(), revision);
             } else if key == BARRED {
                 stored.barred = Some(Bar::read(text, pair.revision));
+            } else if key == STAND_DOWN {
+                stored.stand_down = Some(text.to_owned());
             } else if key == ALLOWED {
                 stored.allowed = true;
             } else if key == VOIDED {
@@ -249,6 +269,13 @@ impl StoredGuards {
         // A guard that is still present after the removal of its bar is about to take a lease.
         let would_show = |guard: &GuardRecord| self.barred.is_none() || guard.shows_presence;
         self.present.is_empty() && self.guards.values().all(would_show)
+    }
+
+    /// Why a guard has stood down. One that was downgraded since may have left its key.
+    pub fn why_stood_down(&self) -> Option<&str> {
+        let mut notes = self.stood_down.iter();
+        let (_, why) = notes.find(|(name, _)| !self.guards.contains_key(*name))?;
+        Some(why)
     }
 
     /// Whether every guard has confirmed its server's stop for the bar with this revision.
@@ -293,6 +320,7 @@ mod tests {
         let name = || "server".to_owned();
         let record = GuardRecord {
             publishes_position: false,
+            can_stand_down: false,
             is_record_denied: false,
             lease: 20,
             can_withdraw: true,

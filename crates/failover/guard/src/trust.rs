@@ -90,6 +90,10 @@ pub(super) struct Reading {
     pub has_series: bool,
     /// The record of the database's writer, if it belongs to that series.
     pub record: Option<WriterRecord>,
+    /// Why the leader has ordered the region's guards to stand down.
+    pub stand_down: Option<String>,
+    /// Another region in which a site sees a writer. Only a guard without a permission reads that.
+    pub writer_elsewhere: Option<String>,
     pub bar: Option<Bar>,
     /// The reason for doubt that follows from the sites' keys.
     pub doubt: Option<Doubt>,
@@ -228,6 +232,8 @@ mod tests {
         Reading {
             has_series: false,
             record: None,
+            stand_down: None,
+            writer_elsewhere: None,
             position: Position { revision, head },
             bar: None,
             doubt: None,

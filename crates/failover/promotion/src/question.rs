@@ -191,6 +191,9 @@ fn describe_suspects(case: Case<'_>, new: &str, unreachable: &UnreachableRisks<'
             None => "cannot be reached to be fenced",
         };
         sentences.push(format!("{} {problem}: {}.", case.name(*id), absence.why));
+        if let Some(why) = &absence.stood_down {
+            sentences.push(format!("Its guard had stood down, because {why}."));
+        }
     }
 
     let has_local_suspect = suspects

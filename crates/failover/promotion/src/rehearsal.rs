@@ -12,7 +12,7 @@ use super::verdict::AttemptVerdict;
 use crate::compare_histories::{Surplus, newest_primary, surplus};
 
 /// The guards of a database in one region.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct RegionGuards {
     /// The length of their longest lease, held or not; `None` unless every server has a guard.
     pub lease_length: Option<Duration>,
@@ -20,6 +20,8 @@ pub struct RegionGuards {
     pub would_stop_writer: bool,
     /// One of them reports a primary that serves, and the region's application works.
     pub has_working_writer: bool,
+    /// Why one of them has stood down.
+    pub stood_down: Option<String>,
 }
 
 /// The verdicts on a promotion of each region, after the loss of each other region and of the
@@ -29,7 +31,7 @@ pub fn takeovers(
     op: &DatabaseOp,
     guards: &BTreeMap<String, RegionGuards>,
 ) -> Takeovers {
-    let guards_in = |region: &str| guards.get(region).copied().unwrap_or_default();
+    let guards_in = |region: &str| guards.get(region).cloned().unwrap_or_default();
     let regions: BTreeSet<&str> = op.nodes.iter().map(|node| node.region.as_str()).collect();
     let writer = newest_primary(snapshot)
         .filter(|(_, state)| state.is_writer())
@@ -40,7 +42,9 @@ pub fn takeovers(
         let mut after = snapshot_after_loss(snapshot, op, &scenario);
         for (server, node) in after.servers.iter_mut().zip(&op.nodes) {
             if let Server::Absent(absence) = server {
-                absence.guarded = guards_in(&node.region).lease_length.is_some();
+                let guards = guards_in(&node.region);
+                absence.guarded = guards.lease_length.is_some();
+                absence.stood_down = guards.stood_down;
             }
         }
 
@@ -147,6 +151,7 @@ fn snapshot_after_loss(before: &Snapshot, op: &DatabaseOp, scenario: &Scenario) 
                 denied: false,
                 garbled: false,
                 guarded: false,
+                stood_down: None,
                 serves_clients: false,
                 guarded_logs: Vec::new(),
                 stuck: None,
@@ -230,10 +235,13 @@ fn judge_promotion(
     match assess_move_to(&after, op, id) {
         AttemptVerdict::Go(_) | AttemptVerdict::Already(_) => judge_accepted_candidate(case, id),
         AttemptVerdict::Ask { hazards, .. } => {
-            let reasons: Vec<String> = hazards
+            let mut reasons: Vec<String> = hazards
                 .iter()
                 .map(|hazard| describe_hazard(hazard, &name))
                 .collect();
+            let stood_down = after.absent().find_map(|(_, it)| it.stood_down.as_ref());
+            reasons
+                .extend(stood_down.map(|why| format!("its guard has stood down, because {why}")));
             (Survival::Asks, reasons.join(", and "))
         }
         AttemptVerdict::Refuse(refusals) => {

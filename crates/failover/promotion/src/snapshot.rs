@@ -73,6 +73,8 @@ pub struct Absence {
     pub garbled: bool,
     /// Every server of its region has a guard.
     pub guarded: bool,
+    /// Why a guard in its region has stood down.
+    pub stood_down: Option<String>,
     /// A guard in its region reports a primary that serves, and the application there works.
     pub serves_clients: bool,
     /// The logs of the primaries in its region, as their guards have last published them.
@@ -110,6 +112,7 @@ impl From<Stuck> for Absence {
             denied: false,
             garbled: false,
             guarded: false,
+            stood_down: None,
             serves_clients: false,
             guarded_logs: Vec::new(),
             stuck: Some(stuck),

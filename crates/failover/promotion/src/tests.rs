@@ -158,6 +158,7 @@ fn snapshot<const N: usize>(servers: [Option<ReportedState>; N]) -> Snapshot {
         garbled: false,
         stuck: None,
         guarded: false,
+        stood_down: None,
         serves_clients: false,
         guarded_logs: Vec::new(),
     };

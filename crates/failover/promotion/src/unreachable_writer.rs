@@ -360,7 +360,11 @@ fn policy_accepts_absent_servers(case: Case<'_>) -> bool {
     // A writer that cannot commit still answers the checks, so it is not lost.
     let writer_answers_checks = op.writer_health == Some(WriterHealth::CannotCommit);
 
+    // The guard would have stopped that writer, and standing down must not give a second one.
+    let has_stood_down = absent.iter().any(|(_, it)| it.stood_down.is_some());
+
     op.unreachable_writer == UnreachableWriter::Promote
+        && !has_stood_down
         && are_all_down
         && are_in_one_region
         && !writer_answers_checks

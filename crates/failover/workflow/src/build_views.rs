@@ -186,6 +186,7 @@ impl Execution {
             hazards: Vec::new(),
             question: None,
             declined_question: None,
+            is_repeated: false,
         }
     }
 
@@ -211,6 +212,7 @@ impl Execution {
             hazards,
             question: self.question_id(stage),
             declined_question: is_declined.then(|| stage.last_question.clone()),
+            is_repeated: self.repeats_during_outage(stage),
         }
     }
 

@@ -158,6 +158,9 @@ pub struct Decision {
     /// The text of a question that was declined, and can still be approved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declined_question: Option<String>,
+    /// The stage is tried again without an operator while the outage lasts. Only the daemon has this.
+    #[serde(skip)]
+    pub is_repeated: bool,
 }
 
 impl Decision {

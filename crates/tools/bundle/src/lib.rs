@@ -7,6 +7,7 @@
 mod archive;
 mod contents;
 mod edits;
+mod etcd_version;
 mod hosts;
 mod inventory;
 mod manifest;
@@ -16,6 +17,7 @@ pub mod server_settings;
 pub use archive::{BUNDLE_BYTES_MAX, Bundle, DamagedBundle, is_inside, sha256};
 pub use contents::{Mention, files_of_host, mentions, without_secrets};
 pub use edits::{FileChange, with_block};
+pub use etcd_version::{EtcdVersion, UnsupportedStep};
 pub use hosts::{PlannedHosts, plan_hosts, self_hosted_database};
 pub use inventory::HostInventory;
 pub use manifest::{

@@ -151,19 +151,6 @@ fn healthy_others(members: &[ListedEtcdMember]) -> usize {
     members.iter().filter(counts).count()
 }
 
-/// Whether this version of etcd is fit for guards. Earlier ones can revoke a lease too soon.
-pub fn suits_guards(version: [u32; 3]) -> bool {
-    version >= [3, 5, 13] || ([3, 4, 31]..[3, 5, 0]).contains(&version)
-}
-
-/// The version in the output of `etcd --version`.
-pub fn parse_version(output: &str) -> Option<[u32; 3]> {
-    let (_, rest) = output.split_once("etcd Version:")?;
-    let mut numbers = rest.trim_start().split(|it: char| !it.is_ascii_digit());
-    let mut next = || numbers.next()?.parse().ok();
-    Some([next()?, next()?, next()?])
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -281,19 +268,5 @@ mod tests {
                 Joining::Wait => prop_assert!(!facts.has_quorum && !has_data),
             }
         }
-    }
-
-    #[test]
-    fn the_etcd_of_debian_12_and_ubuntu_24_04_is_too_old() {
-        let suits = |version: &str| {
-            let output = format!("etcd Version: {version}\nGit SHA: Not provided");
-            suits_guards(parse_version(&output).unwrap())
-        };
-        assert!(
-            !["3.3.25", "3.4.23", "3.4.30", "3.5.12"]
-                .into_iter()
-                .any(suits)
-        );
-        assert!(["3.4.31", "3.5.16", "3.6.0-rc.1"].into_iter().all(suits));
     }
 }

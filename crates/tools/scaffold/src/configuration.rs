@@ -445,7 +445,7 @@ fn workflows(plan: &Blueprint) -> String {
     when:
       # A failback must not delay the next failover. The other trigger's cooldown (1h) prevents repeated moves.
       - {{region: {first}, {lost}, cooldown: 0s}}
-      - {{region: {second}, {lost}}}
+      - {{region: {second}, {lost}, lost_host_skips_cooldown: true}}
 "
     )
 }

@@ -1,6 +1,8 @@
 //! Concludes from what each server reports which system they are, and which is the writer.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -153,6 +155,8 @@ pub struct DatabaseServers {
     pub(crate) ca: Option<PathBuf>,
     pub(crate) patroni: Option<PatroniAccess>,
     pub(crate) sentinels: Option<SentinelGroups>,
+    /// The addresses that the names of the servers resolve to.
+    resolved: Vec<(String, IpAddr)>,
 }
 
 impl DatabaseServers {
@@ -205,6 +209,7 @@ impl DatabaseServers {
             ca,
             patroni: None,
             sentinels: None,
+            resolved: Vec::new(),
         })
     }
 
@@ -250,6 +255,26 @@ impl DatabaseServers {
     }
 
     /// Whether Patroni chooses the writer among both regions.
+    /// The names of the servers' hosts, other than addresses.
+    pub fn host_names(&self) -> Vec<String> {
+        let hosts = self.servers.iter().map(|it| it.address().host.clone());
+        hosts.filter(|it| it.parse::<IpAddr>().is_err()).collect()
+    }
+
+    /// Adds the addresses that those names resolve to. A server with the address of a site shares
+    /// that site's bundle.
+    #[must_use]
+    pub fn with_addresses(self, resolved: Vec<(String, IpAddr)>) -> Self {
+        Self { resolved, ..self }
+    }
+
+    /// The names of servers that resolve to one of these addresses.
+    pub(crate) fn names_of(&self, addresses: &[String]) -> BTreeSet<String> {
+        let resolved = self.resolved.iter();
+        let matching = resolved.filter(|(_, address)| addresses.contains(&address.to_string()));
+        matching.map(|(name, _)| name.clone()).collect()
+    }
+
     pub(crate) fn spans_regions(&self) -> bool {
         self.patroni.as_ref().is_some_and(|it| it.spans_regions)
     }
@@ -274,6 +299,7 @@ impl DatabaseServers {
             ca,
             patroni: None,
             sentinels: None,
+            resolved: Vec::new(),
         })
     }
 

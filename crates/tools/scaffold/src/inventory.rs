@@ -25,6 +25,9 @@ sites:
         let mut addresses = vec![host];
         addresses.extend(server.map(|it| it.address.to_string()));
         addresses.dedup();
+        if let Some(database) = plan.database() {
+            addresses.extend(database.names_of(&addresses));
+        }
         out += &format!("  {}: {}\n", scalar(site), list(addresses.iter()));
     }
 

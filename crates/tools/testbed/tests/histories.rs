@@ -8,8 +8,14 @@
 //! of the code has changed any decision.
 #![allow(clippy::print_stderr, reason = "a failing seed prints its time line")]
 
+#[path = "histories/forced_primary.rs"]
+mod forced_primary;
 #[path = "histories/record.rs"]
 mod record;
+#[path = "histories/stand_down.rs"]
+mod stand_down;
+#[path = "histories/support.rs"]
+mod support;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,10 +38,11 @@ const LONG_RUN: u64 = 1000;
 const FAILURES_MAX: u64 = 3;
 
 /// A simulation in which nothing happens would satisfy every rule.
-const EXPECTED: [&str; 23] = [
+const EXPECTED: [&str; 24] = [
     "a fault begins or ends at a moment of a failover",
     "a fenced primary gets its role back",
     "a guard restarts a crashed server",
+    "a guard stands down",
     "a guard stops a barred primary",
     "a guard stops a primary without a lease",
     "a new leader finds a finished change",

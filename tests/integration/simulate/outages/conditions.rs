@@ -6,9 +6,10 @@ use std::mem::discriminant;
 use pointsman_decide::OrderKind;
 use pointsman_incident::condition::Condition;
 use pointsman_incident::findings::{
-    CheckSymptom, CheckTrouble, DatabaseAlert, FailoverRisk, Findings, NextStep, Obstacle,
-    PromotionDelay, RegionFinding, RegionLoss, ServiceFailure, SilentNameServer, SuggestedOrder,
-    TriggerKind, TriggerOutlook, WorkflowFinding,
+    CheckSymptom, CheckTrouble, DatabaseAlert, DatabaseTrouble, FailoverRisk, Findings, GuardVeto,
+    NextStep, Obstacle, PromotionDelay, RegionFinding, RegionLoss, RejoinProgress, ServerDuty,
+    ServerSymptom, ServiceFailure, SilentNameServer, SuggestedOrder, TriggerKind, TriggerOutlook,
+    TroubleKind, TroubledServer, WorkflowFinding,
 };
 use pointsman_incident::{AlertKind, trace};
 use pointsman_report::problems::grouped;
@@ -80,6 +81,10 @@ fn findings_for(condition: &Condition) -> Findings {
         Condition::Failover(..) | Condition::RegionLost(_) => {
             add_failure(&mut findings, true, false);
             add_trigger(&mut findings, health, NextStep::None);
+        }
+        Condition::StoppedByGuard(_) => {
+            add_failure(&mut findings, true, true);
+            findings.databases.push(stopped_by_guard());
         }
         Condition::ServiceLost(..) => add_failure(&mut findings, false, false),
         Condition::Unstable { .. } => add_trouble(&mut findings, CheckSymptom::Flapping),
@@ -169,6 +174,32 @@ fn add_failure(findings: &mut Findings, is_region_lost: bool, is_stuck: bool) {
     });
 }
 
+fn stopped_by_guard() -> DatabaseTrouble {
+    DatabaseTrouble {
+        database: text("db"),
+        kind: TroubleKind::NoPrimary,
+        since: None,
+        server: TroubledServer {
+            address: text("db1:5432"),
+            host: text("db1"),
+            region: text("eu"),
+            duty: ServerDuty::Primary,
+            symptom: ServerSymptom::Refuses,
+        },
+        other_servers: Vec::new(),
+        services: vec![text("shop")],
+        primary_region: Some(text("eu")),
+        is_protected: false,
+        is_managed: false,
+        is_barred: false,
+        guard_veto: Some(GuardVeto::LostEtcd),
+        survivor: None,
+        is_unfenced: false,
+        is_being_replaced: false,
+        rejoin: RejoinProgress::Manual,
+    }
+}
+
 fn obstacles() -> Vec<Obstacle> {
     let why = || text("it is broken");
     let execution = || ExecutionId(text("failover-1-abcd"));
@@ -241,6 +272,7 @@ fn the_page_of_each_condition_begins_as_its_incident_in_status_does() {
         Condition::Stall(text("failover"), text("eu")),
         Condition::Outage(text("failover"), text("eu")),
         Condition::Failover(text("db"), text("eu")),
+        Condition::StoppedByGuard(text("db")),
         Condition::RegionLost(text("eu")),
         Condition::ServiceLost(text("shop"), text("eu")),
         Condition::ServiceDown(text("shop")),
@@ -258,7 +290,7 @@ fn the_page_of_each_condition_begins_as_its_incident_in_status_does() {
     conditions.extend(obstacles().iter().map(Obstacle::condition));
     assert_eq!(
         HashSet::<_>::from_iter(conditions.iter().map(discriminant)).len(),
-        26
+        27
     );
 
     let it = Installation::new(Conditions::usual(OneSite, false), &[]);

@@ -16,6 +16,7 @@ mod promotions;
 mod rehearsals;
 mod restarts;
 mod scripted;
+mod second_chances;
 mod teams;
 mod unguarded;
 mod unseen_writer;

@@ -32,7 +32,7 @@ fn an_outage_soon_after_a_failback_fails_over_only_to_a_standby() {
             it.story
         );
         assert!(
-            has_rejoined || it.was_paged("start or repair the last primary"),
+            has_rejoined || it.was_paged("the last primary must run again"),
             "{:#?}",
             it.pages
         );

@@ -43,7 +43,9 @@ fn the_prediction_follows_a_failover_through_quarantine_and_cooldown() {
     it.repair();
     it.rebuild(EU);
     it.pass(70);
-    assert!(predicts(&mut it, ["asks"; 2], "cooldown")[0].by_design);
+    // Only the loss of the writer's host skips the cooldown.
+    let of_region = &predicts(&mut it, ["asks", "recovers"], "")[0];
+    assert!(of_region.by_design && of_region.why.contains("cooldown"));
     it.order(OrderKind::Release {
         region: "eu-west".to_owned(),
     });

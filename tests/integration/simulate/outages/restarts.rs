@@ -223,3 +223,20 @@ fn a_mariadb_that_returns_at_any_moment_of_its_failover_is_never_a_second_writer
         assert!(it.serves(), "{seconds} s: {:#?}", it.story);
     }
 }
+
+#[test]
+fn a_restart_with_a_long_checkpoint_wakes_nobody_while_it_makes_progress() {
+    for web_needs_writer in [false, true] {
+        let mut it = guarded_with(|conditions| {
+            conditions.has_failover_after = true;
+            conditions.web_needs_writer = web_needs_writer;
+        });
+        it.begin(Fault::SlowRestart(EU, Duration::from_secs(40)));
+        assert_stays(&mut it);
+        assert_eq!(it.pages, Vec::<String>::new());
+    }
+
+    let mut it = guarded_with(|conditions| conditions.has_failover_after = true);
+    it.begin(Fault::SlowRestart(EU, Duration::from_secs(3600)));
+    it.within(160, |it| it.serves() && it.writer() == US);
+}

@@ -261,6 +261,7 @@ impl Binder<'_> {
             hold: trigger.hold.0,
             cooldown,
             has_own_cooldown,
+            lost_host_skips_cooldown: trigger.lost_host_skips_cooldown,
             activate,
             deactivate,
             place: node.place.clone(),

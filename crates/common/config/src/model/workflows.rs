@@ -87,6 +87,9 @@ pub struct Trigger {
     /// The file sets `cooldown`. Only then does it also follow a move that an operator makes out of
     /// a healthy region.
     pub has_own_cooldown: bool,
+    /// A writer whose host is lost is replaced during the cooldown too, unless its last move already
+    /// took it back to a region that it had just left.
+    pub lost_host_skips_cooldown: bool,
     /// The region to move to. `None`: as in [`WorkflowUse`].
     pub activate: Option<RegionId>,
     /// The region to leave. `None`: as in [`WorkflowUse`].

@@ -83,6 +83,8 @@ pub struct Trigger {
     #[serde(rename = "for")]
     pub hold: Span,
     pub cooldown: Option<Placed<Span>>,
+    #[serde(default)]
+    pub lost_host_skips_cooldown: bool,
 }
 
 #[derive(Deserialize, Debug)]

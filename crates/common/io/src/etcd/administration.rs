@@ -126,6 +126,12 @@ impl Client {
         client.without_leader().members().await
     }
 
+    /// The version of the member at `url`, which needs no quorum to answer.
+    pub async fn version_at(store: &EtcdStore, url: &str) -> Result<String, EtcdError> {
+        let client = Self::dial(store, url).await?;
+        Ok(client.without_leader().status().await?.version)
+    }
+
     /// Whether a server accepts a connection at `url`, and over TLS has a trusted certificate for
     /// it. A learner and a member without a quorum pass this test too.
     pub async fn answers_at(store: &EtcdStore, url: &str) -> bool {

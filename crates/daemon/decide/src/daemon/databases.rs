@@ -2,7 +2,7 @@
 
 use pointsman_base::Now;
 use pointsman_config::Mode;
-use pointsman_store_protocol::guards::RecordChange;
+use pointsman_store_protocol::guards::{RecordChange, StandDownChange};
 
 use crate::daemon::Daemon;
 use crate::databases::{DatabaseChore, Enforcement};
@@ -16,6 +16,13 @@ impl Daemon {
     /// The changes of the writers' records that the caller must begin now.
     pub fn take_record_changes(&mut self, now: Now) -> Vec<RecordChange> {
         self.oversight.take_record_changes(&self.storage, now.mono)
+    }
+
+    /// The changes of the orders to stand down that the caller must begin now. Call this about once
+    /// a second.
+    pub fn take_stand_down_changes(&mut self, now: Now) -> Vec<StandDownChange> {
+        self.oversight
+            .take_stand_down_changes(situation!(self), now.mono)
     }
 
     /// Acts on the probes of databases, and on the outcomes of calls, since the last conclusion.

@@ -14,7 +14,7 @@ use pointsman_workflow::{ExecutionView, State};
 
 use self::narrator::DaemonNarrator;
 use crate::daemon::Daemon;
-use crate::databases::{AlertKind, DatabaseAlerts};
+use crate::databases::{AlertKind, DatabaseAlerts, StoppedWriters};
 use crate::events::notice::Keeper;
 use crate::findings::{failing_channels, site_blockers};
 use crate::incidents::{Changes, FailoverStory, Incidents, Narrator as _, Reporter as _, SiteRole};
@@ -118,6 +118,7 @@ impl Daemon {
             triggers: &self.triggers,
             planner: planner!(self),
             has_asked: &|_| false,
+            now: now.mono,
         };
         if !clients.is_undecided(&outage) {
             return;
@@ -180,12 +181,20 @@ impl Daemon {
             triggers,
             planner,
             has_asked: &|execution| self.notices.has_asked(execution),
+            now: now.mono,
         };
         incidents.review(&BlockedTriggers { triggers, setup }, role, now, changes);
         incidents.review(&BlockedReturns { triggers }, role, now, changes);
         incidents.review(&stalled, role, now, changes);
         incidents.review(&unmoved, role, now, changes);
         incidents.review(&UnrepairedFailovers(planner), role, now, changes);
+
+        let stopped = StoppedWriters {
+            oversight: &self.oversight,
+            situation: planner.situation,
+            now,
+        };
+        incidents.review(&stopped, role, now, changes);
 
         let outages = Outages {
             situation: planner.situation,

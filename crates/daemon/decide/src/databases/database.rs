@@ -41,6 +41,8 @@ pub(crate) struct Database {
     pub(super) cut_off_since: BTreeMap<String, Mono>,
     /// When this site has last seen a server accept writes.
     pub(super) wrote_at: Option<Timestamp>,
+    /// The same on the monotonic clock. It is kept after the writer has gone.
+    pub(super) had_writer_at: Option<Mono>,
     /// For each server, the last obligation that was opened to restore its fence.
     fence_backoffs: BTreeMap<usize, restore_fences::Backoff>,
     /// Since when the only writer has been another server than the promoted one.
@@ -142,6 +144,7 @@ impl Database {
             hidden: BTreeMap::new(),
             cut_off_since: BTreeMap::new(),
             wrote_at: None,
+            had_writer_at: None,
             fence_backoffs: BTreeMap::new(),
             superseded_since: None,
         }

@@ -18,6 +18,7 @@ pub(crate) mod describe;
 mod differences;
 mod elsewhere;
 mod guard_stops;
+mod guard_veto;
 mod hearsay;
 pub(crate) mod heartbeats;
 pub(crate) mod losses;
@@ -30,6 +31,7 @@ mod returned_sessions;
 pub(crate) mod review;
 mod rewinds;
 mod session_schedule;
+mod stand_down;
 pub(crate) mod status;
 pub(crate) mod waiting_commits;
 mod watch;
@@ -46,6 +48,7 @@ use serde_json::Value;
 pub use self::alerts::AlertView;
 pub(crate) use self::call_context::add_rejoins;
 pub use self::chores::{ChoreKind, DatabaseChore};
+pub(crate) use self::guard_veto::StoppedWriters;
 pub(crate) use self::notify::DatabaseAlerts;
 pub(crate) use self::records::add_record;
 pub(crate) use self::reopen::report_reopening;
@@ -63,6 +66,7 @@ use self::guard_stops::NOTIFIED_STOPS;
 use self::losses::Losses;
 use self::protection::Protection;
 use self::records::RecordChanges;
+use self::stand_down::Voters;
 use super::Setup;
 
 /// What the triggers are about to do. An alert is delayed while a trigger is about to fix its
@@ -87,6 +91,7 @@ pub struct Oversight {
     rebuilt: Vec<rewinds::Rebuilt>,
     protection: Protection,
     record_changes: RecordChanges,
+    voters: Voters,
     /// The roles that this site reports to the other sites.
     reported: DatabaseRoles,
     /// What it reports of the writers that it has ceased to see.
@@ -122,6 +127,7 @@ impl Oversight {
             notified_stops: Stored::read(NOTIFIED_STOPS, state),
             rebuilt: Vec::new(),
             record_changes: RecordChanges::default(),
+            voters: Voters::default(),
         };
 
         oversight.forget_unwatched();

@@ -131,15 +131,20 @@ impl Oversight {
         let may_act = situation.setup.config.mode == Mode::Act;
 
         let mut barred = None;
-        let to = match self.judge_record(situation, database, now)? {
-            RecordVerdict::Replaces { new, old } if may_act => {
+        let verdict = self.judge_record(situation, database, now)?;
+        let to = match verdict {
+            RecordVerdict::Replaces { new, old }
+            | RecordVerdict::Forced {
+                new,
+                old: Some(old),
+            } if may_act => {
                 barred = Some(database.region_of(old).to_owned());
                 WriterRecord {
                     unfenced: Some(op.nodes[old].target.address.to_string()),
                     ..naming(new)
                 }
             }
-            RecordVerdict::Replaces { new, .. } => naming(new),
+            RecordVerdict::Replaces { new, .. } | RecordVerdict::Forced { new, .. } => naming(new),
             RecordVerdict::Follows(writer) => {
                 // An old primary that writes while its successor is absent is never the first
                 // recorded writer.
@@ -169,12 +174,17 @@ impl Oversight {
             }
         };
 
+        let forced = match verdict {
+            RecordVerdict::Forced { .. } => sites.guard_roster(cluster, &to.region)?.forced,
+            _ => None,
+        };
         Some(RecordChange {
             cluster: cluster.to_owned(),
             series,
             from,
             to: Some(to),
             barred,
+            forced,
         })
     }
 
@@ -219,7 +229,7 @@ impl Oversight {
 
         let description = format!(
             "{} was promoted by hand, and is the primary of `{cluster}` now. The old primary in {} \
-             may start only as a standby. It may have commits that exist nowhere else",
+             stays down, and may have commits that exist nowhere else",
             record.name(),
             old.region
         );
@@ -253,6 +263,7 @@ impl Oversight {
                         from: sites.writer_record(cluster),
                         to: None,
                         barred: None,
+                        forced: None,
                     };
                     self.record_changes.add(removal, now);
                 }

@@ -125,6 +125,41 @@ impl Oversight {
         })
     }
 
+    /// The return of a host whose writer an operator has replaced, and which its guard keeps
+    /// stopped. Also returns the new writer's region.
+    pub(crate) fn after_promotion_by_hand(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        region: &str,
+    ) -> Option<(Return, String)> {
+        let topology = self.databases.get(cluster)?.topology();
+        let writer_region = topology.only_writer_region()?;
+        let record = situation.sites?.writer_record(cluster)?;
+        if record.region != writer_region
+            || writer_region == region
+            || situation.engine.holder(cluster).is_some()
+        {
+            return None;
+        }
+
+        let mut stopped = topology
+            .in_region(region)
+            .filter(|&server| topology.role(server) == NodeRole::Refuses);
+        let obligation = stopped.find_map(|server| {
+            let node = &topology.op.nodes[server];
+            situation.engine.fence_owed_by_hand(cluster, node)
+        })?;
+
+        // Like an execution, an obligation is numbered by its place in the journal.
+        let returned = Return {
+            cluster: cluster.to_owned(),
+            region: region.to_owned(),
+            promotion: obligation.0,
+        };
+        Some((returned, writer_region.to_owned()))
+    }
+
     /// The move that has left a region's standbys behind, if Pointsman did not make it and they may
     /// be pointed at the new writer without an operator. Also returns the new writer's region.
     ///

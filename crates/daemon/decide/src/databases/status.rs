@@ -24,10 +24,12 @@ pub fn database_statuses(databases: &Databases, storage: &Storage) -> Vec<Databa
 fn guard_state(sites: &Sites, cluster: &str, region: &str, servers: usize) -> Option<GuardState> {
     let guards = sites.guards_in(cluster, region);
 
-    let state = if guards.registered == 0 {
+    let state = if guards.registered == 0 && !guards.has_stood_down {
         return None;
     } else if sites.cut_off().is_some() {
         GuardState::Unknown
+    } else if guards.has_stood_down {
+        GuardState::StoodDown
     } else if guards.registered < servers {
         GuardState::Incomplete
     } else if guards.is_barred {

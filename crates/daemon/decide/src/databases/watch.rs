@@ -8,7 +8,7 @@ use pointsman_config::Config;
 use pointsman_database::{DatabaseModel, Databases, ModelEvent};
 use pointsman_sites::Sites;
 use pointsman_store_protocol::guards::ServerCondition;
-use pointsman_workflow::{Engine, Subject};
+use pointsman_workflow::{Engine, NodeRole, Subject};
 
 use super::review::Review;
 use crate::Event;
@@ -40,6 +40,9 @@ impl Oversight {
             return;
         };
         database.take_round(model.views(), now.mono);
+        if database.with_role(NodeRole::Writer).next().is_some() {
+            database.had_writer_at = Some(now.mono);
+        }
         self.with_new_round.insert(cluster.to_owned());
 
         if let Some(sites) = sites {

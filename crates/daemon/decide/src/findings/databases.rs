@@ -99,7 +99,12 @@ impl Observer<'_> {
             .map(|it| database.region_of(it))
             .or(model.writer_region());
         let holder = situation.engine.holder(&op.cluster);
+        let survivor = match kind {
+            TroubleKind::NoPrimary => database.survivor(situation, first),
+            _ => None,
+        };
         Some(DatabaseTrouble {
+            survivor: survivor.map(|it| troubled_server(database, it, ServerDuty::Unknown)),
             database: op.cluster.clone(),
             since: began(planner, database, &kind, region),
             kind,
@@ -112,6 +117,7 @@ impl Observer<'_> {
             is_protected: planner.oversight.protection_of(&op.cluster).protected == Some(true),
             is_managed: op.is_managed(),
             is_barred: is_barred(situation, &op.cluster, region_name),
+            guard_veto: database.guard_veto(situation, first),
             is_unfenced,
             // Probes show no primary while a promotion runs, or if its outcome is unknown.
             is_being_replaced: holder.is_some_and(|holder| holder.changes_roles),

@@ -22,6 +22,7 @@ pub(crate) enum Source {
     Stalls,
     Outages,
     Failovers,
+    Guards,
     Store,
     Arming,
     Certificates,
@@ -40,6 +41,8 @@ pub(super) enum Owner {
     Leader,
     /// The leader, or every site that has been without one for some time.
     LeaderOrLoneSite,
+    /// The leader, or at once every site that is without one.
+    LeaderOrAnySite,
     /// The site that finds it. It needs neither a leader nor the shared store for that.
     EachSite,
 }
@@ -57,6 +60,8 @@ pub(super) fn owner_of(condition: &Condition) -> Owner {
         | Condition::NameServer(_) => Owner::LeaderOrLoneSite,
         // Expired certificates cut the sites off from etcd, so that none leads.
         Condition::Certificates => Owner::LeaderOrLoneSite,
+        // etcd has been lost for many seconds by the time that a guard acts.
+        Condition::StoppedByGuard(_) => Owner::LeaderOrAnySite,
         _ => Owner::Leader,
     }
 }
@@ -65,6 +70,7 @@ pub(crate) fn recipients_of(condition: &Condition) -> Recipients {
     match condition {
         Condition::DatabaseAlert(cluster, _)
         | Condition::Failover(cluster, _)
+        | Condition::StoppedByGuard(cluster)
         | Condition::Stranded(cluster)
         | Condition::ManyTied(cluster) => Recipients::Database(cluster.clone()),
         Condition::BlockedTrigger(workflow, _)
@@ -132,6 +138,7 @@ impl Source {
             Condition::Stall(..) => Self::Stalls,
             Condition::Outage(..) => Self::Outages,
             Condition::Failover(..) => Self::Failovers,
+            Condition::StoppedByGuard(_) => Self::Guards,
             Condition::StoreBehind => Self::Store,
             Condition::Disarmed => Self::Arming,
             Condition::Certificates => Self::Certificates,
@@ -165,6 +172,7 @@ impl Source {
             | Self::Arming => Duration::ZERO,
             Self::Outages
             | Self::Failovers
+            | Self::Guards
             | Self::Regions
             | Self::ServicesInRegions
             | Self::Services
@@ -196,6 +204,8 @@ impl Source {
             _ if is_inherited => FINDS_WITHIN,
             // A short recovery ends no incident.
             Self::Outages => Duration::from_secs(30),
+            // The guard needs this long to start the server once it has reached etcd.
+            Self::Guards => Duration::from_secs(15),
             _ => Duration::ZERO,
         }
     }

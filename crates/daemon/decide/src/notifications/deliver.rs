@@ -466,6 +466,7 @@ mod tests {
                 question: None,
                 reason: String::new(),
                 declined_question: None,
+                is_repeated: false,
             })
         };
 
@@ -499,6 +500,7 @@ mod tests {
                 question: None,
                 reason: String::new(),
                 declined_question: None,
+                is_repeated: false,
             })
         };
 

@@ -52,7 +52,11 @@ impl<'a> Situation<'a> {
                 && !self.is_crashing(database)
                 && let Some((kind, since)) = self.recovery_of(database, now)
             {
+                let shutdown = self.writer_report(database).and_then(|it| it.shutdown);
                 recoveries.push(WriterRecovery {
+                    shutdown_took: shutdown
+                        .map(|it| it.progressed.since(it.began))
+                        .unwrap_or_default(),
                     database,
                     kind,
                     since,
@@ -62,6 +66,13 @@ impl<'a> Situation<'a> {
         }
 
         recoveries
+    }
+
+    /// Whether a writer that a workflow would move out of a region is in a shutdown that makes
+    /// progress.
+    pub(crate) fn awaits_shutdown(&self, workflow: &Workflow, region: RegionId, now: Mono) -> bool {
+        let recoveries = self.writer_recoveries(workflow, region, now);
+        recoveries.iter().any(|it| it.is_progressing(now))
     }
 
     /// Whether the restarted writer of a cluster is being reopened, or was reopened after the

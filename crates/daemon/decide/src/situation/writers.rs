@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{ClusterId, GroupId, RegionId, ServiceId, Timestamp};
 use pointsman_config::Trigger;
 use pointsman_database::{DatabaseModel, Databases, region_roles};
+use pointsman_failover::LostHosts;
 use pointsman_routing::{Setup, Traffic};
 use pointsman_workflow::{Departures, NodeRole, Promotion, Workflow};
 
@@ -191,6 +192,28 @@ impl Situation<'_> {
         self.departures_of(workflow)
             .filter_map(|it| it.cooldown_since(region, trigger, now))
             .max()
+    }
+
+    /// The writers that a workflow would move out of a region, if all their servers there are silent.
+    pub(crate) fn lost_hosts(&self, workflow: &Workflow, region: RegionId) -> Option<LostHosts> {
+        let name: &str = self.setup.config.regions.name(region);
+
+        let mut absences = Vec::new();
+        for cluster in workflow.clusters() {
+            if self.writer_of(cluster) != Some(region) {
+                continue;
+            }
+
+            let database = self.database(cluster)?;
+            if database.regions()?.nodes.get(name)?.role != NodeRole::Silent {
+                return None;
+            }
+            absences.push(database.writer_came_back_after());
+        }
+
+        (!absences.is_empty()).then(|| LostHosts {
+            came_back_after: absences.into_iter().flatten().min(),
+        })
     }
 
     fn departures_of(&self, workflow: &Workflow) -> impl Iterator<Item = &Departures> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::RegionId;
+use pointsman_base::{Mono, RegionId};
 use pointsman_config::Mode;
 use pointsman_failover::TriggerState;
 use pointsman_incident::condition::Condition;
@@ -24,6 +24,7 @@ pub(crate) struct UnmovedClients<'a> {
     pub planner: Planner<'a>,
     /// Whether an execution has sent a question to the channels.
     pub has_asked: &'a dyn Fn(&ExecutionId) -> bool,
+    pub now: Mono,
 }
 
 impl UnmovedClients<'_> {
@@ -129,6 +130,11 @@ impl Reporter for UnmovedClients<'_> {
                 || !trigger.leaves()
                 || !watch.narrow(situation).is_region_lost(trigger.region)
                 || !self.do_clients_fail(watch.workflow, trigger.region)
+                || situation.awaits_shutdown(
+                    &setup.workflows[watch.workflow],
+                    trigger.region,
+                    self.now,
+                )
                 || (self.is_reported_by_execution(watch, &asking)
                     && !self.has_lost_all_regions(watch.workflow))
             {

@@ -381,6 +381,7 @@ impl Planner<'_> {
         let (returned, writer) = self
             .oversight
             .after_outside_move(self.situation, &key.cluster, &key.region)
+            .or_else(|| self.replaced_by_hand(trigger, key))
             .or_else(|| self.broken_cascade(trigger, key))?;
         let plan = self
             .plan_return(workflow, trigger, &writer)
@@ -394,6 +395,14 @@ impl Planner<'_> {
             is_awaited: false,
         };
         Some((repair, plan))
+    }
+
+    fn replaced_by_hand(&self, trigger: &ReturnTrigger, key: &Key) -> Option<(Return, String)> {
+        if !trigger.even_if_stopped {
+            return None;
+        }
+        self.oversight
+            .after_promotion_by_hand(self.situation, &key.cluster, &key.region)
     }
 
     /// A promotion points all MySQL servers that it reaches at the new writer, so no server of the

@@ -111,6 +111,7 @@ impl<'a> ScopeFacts<'a> for TriggerScope<'a, '_> {
             holds: situation.still_in(workflow, region),
             bystander: find_bystander(situation, workflow, region),
             recoveries: situation.writer_recoveries(workflow, region, now.mono),
+            lost_hosts: situation.lost_hosts(workflow, region),
         }
     }
 

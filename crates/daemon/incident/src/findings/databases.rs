@@ -28,12 +28,48 @@ pub struct DatabaseTrouble {
     pub is_managed: bool,
     /// A guard keeps the server from starting as a primary.
     pub is_barred: bool,
+    /// Why else its guard would not let the server run as it is.
+    pub guard_veto: Option<GuardVeto>,
+    /// The server that an operator could force to be the primary, if this site has lost etcd.
+    pub survivor: Option<TroubledServer>,
     /// A promotion has replaced the server, and Pointsman has not reached it since.
     pub is_unfenced: bool,
     /// A promotion is running, or its outcome is unknown.
     pub is_being_replaced: bool,
     /// Who makes the server a standby after it was replaced.
     pub rejoin: RejoinProgress,
+}
+
+/// Why a guard does not let its server run as a primary.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum GuardVeto {
+    /// It ceased to reach etcd while the server still accepted writes, so it has stopped the server.
+    LostEtcd,
+    /// It has no lease. It may be about to get one.
+    NoLease,
+    /// This site cannot reach etcd, so the guard probably cannot either.
+    NoEtcd {
+        /// The name of the site.
+        site: String,
+    },
+    /// The server is not a standby, and another one is the recorded primary.
+    NotRecorded,
+}
+
+impl GuardVeto {
+    /// Whether it is the likely cause of an outage, which then lasts until somebody acts.
+    pub fn causes_outage(&self) -> bool {
+        matches!(self, Self::LostEtcd | Self::NoEtcd { .. })
+    }
+}
+
+/// What one more fault would mean for the databases that have guards, while a site is away.
+#[derive(Clone, Debug, Default)]
+pub struct GuardExposure {
+    /// The databases whose primary's guard has stood down, or is about to.
+    pub standing_down: Vec<String>,
+    /// The databases whose guard would stop the primary if etcd were lost.
+    pub stopped_without_etcd: Vec<String>,
 }
 
 /// The kinds of trouble.

@@ -11,6 +11,7 @@ use pointsman_config::HostPort;
 use pointsman_io::{Clock, Close, Contact, Deadline};
 use pointsman_log::{info, warn};
 use pointsman_promotion::{Declaration, ProviderChange, ServerId, Snapshot};
+use pointsman_store_protocol::guards::ForcedPrimary;
 use pointsman_workflow::{PlannedAgent, ReadinessFinding};
 
 use super::task::Task;
@@ -159,6 +160,20 @@ fn log(progress: AttemptProgress<'_>) {
             plan.writer,
             plan.by
         ),
+        AttemptProgress::StandDownChanged(change) => {
+            let cluster = &change.cluster;
+            let region = &change.region;
+            match &change.to {
+                Some(order) => warn!(
+                    event = "guard.stands_down",
+                    cluster, region, "the guards in {region} stand down, because {}", order.why
+                ),
+                None => info!(
+                    event = "guard.stand_down_ended",
+                    cluster, region, "the guards in {region} no longer stand down"
+                ),
+            }
+        }
         AttemptProgress::Recorded(change) => {
             let cluster = &change.cluster;
             if let Some(to) = &change.to
@@ -171,6 +186,12 @@ fn log(progress: AttemptProgress<'_>) {
                 info!(
                     event = "guard.writer_recorded",
                     cluster, writer, "only {writer} may start as the primary of `{cluster}`"
+                );
+            }
+            if let Some(ForcedPrimary { at, reason, .. }) = &change.forced {
+                info!(
+                    event = "guard.forced_order_applied",
+                    cluster, reason, "an operator has forced the primary of `{cluster}` at {at}"
                 );
             }
         }

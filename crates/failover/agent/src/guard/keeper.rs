@@ -1,6 +1,7 @@
 //! The guard process on a server's host: connects [`Guard`] to etcd, the sites, the server and the
 //! service manager.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +9,11 @@ use pointsman_base::{Mono, Timestamp};
 use pointsman_etcd_protocol::{ConnectionChoice, EtcdAnswer};
 use pointsman_guard::{Guard, GuardOutput, GuardRequestId};
 use pointsman_io::etcd::{Connection, EtcdError};
-use pointsman_io::{Clock, watched_file_ends};
+use pointsman_io::{Clock, watched_ca_ends, watched_file_ends};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
+use super::member_certificates::MemberCertificates;
 use super::note::Note;
 use super::process::ServerProcess;
 use super::server::GuardedServer;
@@ -40,6 +42,9 @@ struct Keeper {
     questions: JoinSet<Input>,
     patroni: Option<Patronictl>,
     note: Note,
+    /// When the guard's own certificate or its CA expires.
+    login_ends: Option<Timestamp>,
+    members: MemberCertificates,
 }
 
 impl GuardSettings {
@@ -54,8 +59,11 @@ impl GuardSettings {
             .server_command()
             .and_then(|it| Patronictl::of_command(&it));
         let terms = self.terms(supervisor.watchdog(), is_armed.is_some(), patroni.is_some());
-        let (note, predecessor) =
+        let (note, mut predecessor) =
             Note::take(supervisor.runtime_directory(), is_armed != Some(false));
+        predecessor.forced = supervisor
+            .order_file()
+            .and_then(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok());
 
         let seen = self.server.clone().watch().await;
         let mut sight = Sight::watch(
@@ -81,8 +89,11 @@ impl GuardSettings {
             questions: JoinSet::new(),
             patroni,
             note,
+            login_ends: None,
+            members: MemberCertificates::default(),
         };
         keeper.read_certificate(Duration::ZERO);
+        keeper.ask_members(Duration::ZERO);
 
         loop {
             if let Some(result) = keeper.perform_outputs() {
@@ -127,7 +138,15 @@ enum Input {
     Patroni(bool),
     Response(GuardRequestId, Result<EtcdAnswer, EtcdError>),
     SitesAlone(Mono),
-    CertificateEnds(Option<Timestamp>),
+    CertificateEnds(CertificateEnds),
+    MemberCertificates(MemberCertificates),
+}
+
+/// When the certificates expire with which the guard reaches etcd.
+#[derive(Default)]
+struct CertificateEnds {
+    own: Option<Timestamp>,
+    ca: Option<Timestamp>,
 }
 
 impl Keeper {
@@ -147,21 +166,47 @@ impl Keeper {
             Input::Response(id, response) => self.guard.handle_response(id, response, now()),
             Input::SitesAlone(asked_at) => self.guard.handle_sites_alone(asked_at, now()),
             Input::CertificateEnds(ends) => {
-                self.guard.set_certificate_end(ends);
+                self.guard.set_certificate_end(ends.own);
+                self.login_ends = ends.own.into_iter().chain(ends.ca).min();
+                self.set_access_end();
                 self.read_certificate(READ_CERTIFICATE_EVERY);
+            }
+            Input::MemberCertificates(members) => {
+                self.members = members;
+                self.set_access_end();
+                self.ask_members(self.members.pause(Clock.now().wall));
             }
         }
     }
 
-    fn read_certificate(&mut self, after: Duration) {
-        let Some((certificate, _)) = self.settings.store.access.identity.clone() else {
-            return;
-        };
+    fn set_access_end(&mut self) {
+        let ends = [self.login_ends, self.members.quorum_ends()];
+        let first = ends.into_iter().flatten().min();
+        self.guard.set_access_end(first.map(on_guards_clock));
+    }
+
+    fn ask_members(&mut self, after: Duration) {
+        let store = self.settings.store.clone();
+        let members = self.members.clone();
 
         self.questions.spawn(async move {
             tokio::time::sleep(after).await;
-            let ends = tokio::task::spawn_blocking(move || watched_file_ends(&certificate));
-            Input::CertificateEnds(ends.await.ok().flatten())
+            Input::MemberCertificates(members.read_again(&store).await)
+        });
+    }
+
+    fn read_certificate(&mut self, after: Duration) {
+        let access = &self.settings.store.access;
+        let own = access.identity.as_ref().map(|(own, _)| own.clone());
+        let ca = access.ca.clone();
+
+        self.questions.spawn(async move {
+            tokio::time::sleep(after).await;
+            let ends = tokio::task::spawn_blocking(move || CertificateEnds {
+                own: own.as_deref().and_then(watched_file_ends),
+                ca: ca.and_then(|ca| watched_ca_ends(&ca, own.as_deref())),
+            });
+            Input::CertificateEnds(ends.await.unwrap_or_default())
         });
     }
 
@@ -214,6 +259,21 @@ impl Keeper {
             .require_for_start(refuses.then_some(&signal))
         {
             pointsman_log::error!(%why, "cannot tell systemd whether the server may start as a primary");
+        }
+    }
+
+    fn end_forced_order(&self, why: &str) {
+        pointsman_log::warn!(
+            event = "guard.forced_order_ended",
+            why,
+            "the order of `--force-primary` has ended: {why}"
+        );
+
+        if let Some(file) = self.supervisor.order_file()
+            && let Err(why) = delete_durably(&file)
+        {
+            let file = file.display();
+            pointsman_log::error!(%why, "delete {file}, or the guard's next start repeats the order");
         }
     }
 
@@ -284,9 +344,13 @@ impl Keeper {
                 GuardOutput::ServerStaysDown(why) => pointsman_log::warn!(
                     event = "guard.server_stays_down",
                     why,
-                    "the server has died, and is not restarted: start it with `systemctl start`"
+                    "the server has died, and is not restarted: `systemctl start` starts it as \
+                     soon as this guard allows that, and `systemctl status` of the guard says when"
                 ),
                 GuardOutput::PassOnPermission(until) => self.note.record_permission(until),
+                GuardOutput::PassOnStandDown(since) => self.note.record_stand_down(since),
+                GuardOutput::PassOnRecord(record) => self.note.record_writer(record),
+                GuardOutput::EndForcedOrder(why) => self.end_forced_order(why),
                 GuardOutput::RecordRemains(why) => pointsman_log::warn!(
                     target: "pointsman::agent::guard::renewal",
                     %why,
@@ -302,4 +366,16 @@ impl Keeper {
         }
         None
     }
+}
+
+/// A power cut must not bring the file back.
+fn delete_durably(file: &Path) -> std::io::Result<()> {
+    std::fs::remove_file(file)?;
+    std::fs::File::open(file.with_file_name(""))?.sync_all()
+}
+
+/// A time on the wall clock, or the present if it has passed.
+fn on_guards_clock(time: Timestamp) -> Mono {
+    let left = time.duration_since(Clock.now().wall);
+    now() + Duration::try_from(left).unwrap_or_default()
 }

@@ -2,12 +2,14 @@
 
 mod keeper;
 mod listeners;
+mod member_certificates;
 mod note;
 mod placement;
 mod postgres_role;
 mod process;
 mod server;
 mod settings;
+mod shutdown;
 mod sighting;
 mod store;
 mod supervisor;
@@ -15,8 +17,9 @@ mod wal_end;
 
 use std::time::Duration;
 
+pub use note::last_writer_record;
 use pointsman_base::Mono;
-pub use pointsman_guard::{UnitExit, UnitJob, UnitPhase, UnitStatus};
+pub use pointsman_guard::{FORCED_STATUS, UnitExit, UnitJob, UnitPhase, UnitStatus};
 pub use process::{ServerProcess, ServerProgram};
 use rustix::time::{ClockId, clock_gettime};
 pub use server::GuardedServer;

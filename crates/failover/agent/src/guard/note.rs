@@ -4,13 +4,13 @@
 //! reports it, and lets the server start again. Without the note, that process only waits longer.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_guard::GuardPredecessor;
 use pointsman_io::Clock;
-use pointsman_store_protocol::guards::GuardStop;
+use pointsman_store_protocol::guards::{GuardStop, WriterRecord};
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "note.json";
@@ -25,8 +25,23 @@ struct Content {
     last_stop: Option<GuardStop>,
     /// See [`GuardPredecessor::permitted_until`]; counted from the boot.
     permitted_until: Option<Duration>,
+    /// See [`GuardPredecessor::stood_down_since`].
+    stood_down_since: Option<i64>,
+    /// The last record of the writer that a guard has trusted.
+    record: Option<WriterRecord>,
     /// MySQL's data directory, which only a running server can be asked for.
     data: Option<PathBuf>,
+}
+
+impl Content {
+    fn read(file: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(file).ok()?).ok()
+    }
+}
+
+/// The last record of the writer that the guard with this runtime directory has read.
+pub fn last_writer_record(directory: &Path) -> Option<WriterRecord> {
+    Content::read(&directory.join(FILE))?.record
 }
 
 /// The note of the running process.
@@ -40,8 +55,7 @@ impl Note {
     /// stopped the server, if it was running.
     pub fn take(directory: Option<PathBuf>, is_armed: bool) -> (Self, GuardPredecessor) {
         let file = directory.map(|directory| directory.join(FILE));
-        let text = file.as_ref().and_then(|file| fs::read(file).ok());
-        let content = text.and_then(|text| serde_json::from_slice(&text).ok());
+        let content = file.as_deref().and_then(Content::read);
         let mut note = Self {
             file,
             content: content.unwrap_or_default(),
@@ -49,6 +63,7 @@ impl Note {
 
         if is_armed {
             note.record_stop(DIED);
+            note.content.stood_down_since = None;
         }
         note.content.has_server = false;
 
@@ -63,7 +78,9 @@ impl Note {
             } else {
                 None
             },
+            stood_down_since: note.content.stood_down_since,
             last_stop: note.content.last_stop.clone(),
+            forced: None,
         };
         (note, predecessor)
     }
@@ -86,6 +103,16 @@ impl Note {
 
     pub fn record_permission(&mut self, until: Mono) {
         self.content.permitted_until = Some(until.0);
+        self.store();
+    }
+
+    pub fn record_stand_down(&mut self, since: Option<i64>) {
+        self.content.stood_down_since = since;
+        self.store();
+    }
+
+    pub fn record_writer(&mut self, record: WriterRecord) {
+        self.content.record = Some(record);
         self.store();
     }
 

@@ -233,6 +233,22 @@ impl ServerProcess {
         let _ = kill_process(self.id, signal);
     }
 
+    /// How many bytes the server's processes have written, including those that have ended.
+    pub(super) fn bytes_written(self) -> Option<u64> {
+        let of = |process: Self| {
+            let text = fs::read_to_string(process.file("io")).ok()?;
+            let value = text.lines().find_map(|line| line.strip_prefix("wchar:"))?;
+            value.trim().parse::<u64>().ok()
+        };
+
+        // Not every kernel lists the children of a process.
+        let id = self.id().to_string();
+        let entries = fs::read_dir("/proc").ok()?.flatten();
+        let processes = entries.filter_map(|entry| self.program.named(entry.file_name().to_str()?));
+        let children = processes.filter(|it| it.status("PPid").as_ref() == Some(&id));
+        Some(of(self)? + children.filter_map(of).sum::<u64>())
+    }
+
     pub(super) fn works_in(self, directory: &Path) -> Option<bool> {
         let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
         Some(identity(&self.file("cwd"))? == identity(directory)?)

@@ -56,10 +56,7 @@ impl GuardSettings {
             region_prefix: self.below(),
             cluster: self.cluster.clone(),
             region: self.region.clone(),
-            address: match &self.server {
-                GuardedServer::Postgres(_) => self.address.as_ref().map(ToString::to_string),
-                GuardedServer::Mysql(address, _) => Some(address.to_string()),
-            },
+            address: self.own_address(),
             starts_read_only: matches!(self.server, GuardedServer::Mysql(..)),
             name: self.name.clone(),
             members: self.store.endpoints.len(),
@@ -77,6 +74,14 @@ impl GuardSettings {
         }
     }
 
+    /// Where the sites reach the server; `None` if it may be any of several in its region.
+    pub fn own_address(&self) -> Option<String> {
+        match &self.server {
+            GuardedServer::Postgres(_) => self.address.as_ref().map(ToString::to_string),
+            GuardedServer::Mysql(address, _) => Some(address.to_string()),
+        }
+    }
+
     /// What etcd knows of this guard.
     ///
     /// # Errors
@@ -89,6 +94,8 @@ impl GuardSettings {
         let mut stored = StoredGuards::read(&found.pairs, &self.below());
         Ok(if stored.guards.contains_key(&self.name) {
             Registration::Vouches
+        } else if let Some(why) = stored.stood_down.remove(&self.name) {
+            Registration::StoodDown(why)
         } else {
             stored
                 .unverified
@@ -148,6 +155,8 @@ pub enum Registration {
     Absent,
     /// Promotions rely on it.
     Vouches,
+    /// It watches its server, but has stood down for this reason.
+    StoodDown(String),
     /// It does not vouch for its server, for this reason.
     Unverified(String),
 }

@@ -13,6 +13,7 @@ use super::placement::{Location, Search};
 use super::process::{ServerProcess, ServerProgram, postgres_phase};
 use super::server::{GuardedServer, Observation};
 use super::settings::GuardSettings;
+use super::shutdown::ShutdownProgress;
 use super::supervisor::{Reach, Supervisor};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -29,6 +30,7 @@ pub(super) struct Sight {
     pub location: Location,
     activity: Option<ServerActivity>,
     is_responsive: bool,
+    progress: u32,
     is_data_unused: bool,
 }
 
@@ -46,6 +48,7 @@ impl Sight {
             location: Location::Unknown,
             activity: None,
             is_responsive: false,
+            progress: 0,
             is_data_unused: false,
         });
         let server = settings.server.clone();
@@ -64,6 +67,7 @@ impl Sight {
             asked_at: Mono::default(),
             changed_at: now(),
             blocked_since: None,
+            shutdown: ShutdownProgress::default(),
         };
 
         std::thread::spawn(move || {
@@ -86,6 +90,7 @@ impl Sight {
             placement: self.location.into_placement(),
             activity: self.activity,
             is_responsive: self.is_responsive,
+            progress: self.progress,
             is_data_unused: self.is_data_unused,
         }
     }
@@ -103,6 +108,7 @@ struct Watcher {
     changed_at: Mono,
     /// Since when the server's process has been blocked at every look.
     blocked_since: Option<Mono>,
+    shutdown: ShutdownProgress,
 }
 
 impl Watcher {
@@ -116,10 +122,17 @@ impl Watcher {
         // The lease of an earlier process has ended after this time, so there is nothing to confirm.
         let may_confirm =
             location == Location::Stopped && now().since(self.began) < self.terms.lease;
+        let activity = self
+            .activity(seen, &location, is_same_place, before)
+            .or(before.activity);
+        let written = match (activity, location.process()) {
+            (Some(ServerActivity::Stopping), Some(process)) => process.bytes_written(),
+            _ => None,
+        };
+
         Sight {
-            activity: self
-                .activity(seen, &location, is_same_place, before)
-                .or(before.activity),
+            activity,
+            progress: self.shutdown.observe(written, now()),
             is_responsive: self.is_responsive(seen, &location),
             is_data_unused: may_confirm && self.is_data_unused(),
             location,

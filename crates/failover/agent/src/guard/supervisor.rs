@@ -63,6 +63,12 @@ pub trait Supervisor: Send + Sync + 'static {
         false
     }
 
+    /// The file with an operator's order to make the server the writer, which outlasts a reboot.
+    /// `None` if no order was ever given.
+    fn order_file(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// A directory in memory that outlasts this process, but not a reboot.
     fn runtime_directory(&self) -> Option<PathBuf> {
         None

@@ -26,6 +26,21 @@ impl<P: Platform> ClusterGuards<'_, P> {
             )));
         }
 
+        if let Some(why) = stored.why_stood_down() {
+            return Some(ReadinessFinding::stops(format!(
+                "a failover from {region} would need an approval, because its guard has stood \
+                 down: {why}"
+            )));
+        }
+
+        if stored.reports.values().any(|it| it.report.has_twin) {
+            return Some(ReadinessFinding::stops(format!(
+                "two running guards in {region} have the same name, as after cloning a host, so \
+                 neither proves that a primary has stopped: shut the clone down, or run `pointsman \
+                 guard {cluster} {region} --uninstall` there"
+            )));
+        }
+
         if stored.lacks_lease(writes) {
             let consequence = if writes {
                 "its server runs without one, so a promotion would wrongly assume that it is \

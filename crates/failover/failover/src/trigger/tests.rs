@@ -38,6 +38,7 @@ impl Bench {
                 hold: 2 * SECOND,
                 cooldown: Duration::ZERO,
                 has_own_cooldown: true,
+                lost_host_skips_cooldown: false,
                 activate: None,
                 deactivate: None,
                 place: SourceSpan::whole(&SourceText::new("", "")),

@@ -10,6 +10,7 @@ use super::{Guard, Phase};
 use crate::activity::ServerActivity;
 use crate::output::GuardOutput;
 use crate::position::Sign;
+use crate::recorded_writer::refusal_because_of;
 use crate::role::{GuardedRole, ServerPlacement};
 use crate::trust::Reading;
 
@@ -43,18 +44,24 @@ impl Guard {
         self.positions.note_sign(sign);
     }
 
-    /// Applies the record that a read has found. The service manager learns of it before the guard
-    /// lets the server start.
-    pub(super) fn follow_record(&mut self, reading: &Reading, now: Mono) {
+    /// Applies the record that a read has found.
+    pub(super) fn note_record(&mut self, reading: &Reading, now: Mono) {
         if let Some(until) = self.trust.rollback_shows_by(reading, now) {
-            self.recorded_writer.doubt_until(until);
+            self.recorded_writer.note_rollback(reading, until);
         }
-        self.recorded_writer.note_reading(reading, now);
+        if let Some(record) = self.recorded_writer.note_reading(reading, now) {
+            self.exchange.output(GuardOutput::PassOnRecord(record));
+        }
         self.state.is_record_denied = self.recorded_writer.is_denied();
+    }
 
+    /// The service manager must learn of a new record before the guard lets the server start.
+    pub(super) fn set_start_condition(&mut self) {
         // Under Patroni, the files at the unit's start do not say which role the server will get.
         let terms = &self.state.terms;
-        let refuses = !terms.is_under_patroni && self.recorded_writer.refusal(terms).is_some();
+        let refuses = !terms.is_under_patroni
+            && !self.state.held.is_forced
+            && self.recorded_writer.refusal(terms).is_some();
         if refuses != self.refuses_primary {
             self.refuses_primary = refuses;
             self.exchange.output(GuardOutput::RefusePrimary(refuses));
@@ -67,7 +74,7 @@ impl Guard {
     }
 
     /// Why this process must not let its stopped server start; `None` if it may, or already has.
-    pub(super) fn refusal_of_first_start(&self) -> Option<String> {
+    pub(super) fn refusal_of_first_start(&self, reading: &Reading) -> Option<String> {
         let state = &self.state;
         let would_be_primary = if state.terms.is_under_patroni {
             self.patroni.is_primary_cluster()
@@ -76,10 +83,18 @@ impl Guard {
         };
 
         let waits = state.placement == ServerPlacement::Stopped && !state.may_have_started;
-        if !waits || !would_be_primary {
+        if !waits || !would_be_primary || state.held.is_forced {
             return None;
         }
-        self.recorded_writer.refusal(&state.terms)
+
+        // After an outage of etcd, the record may not have followed an operator's promotion yet.
+        let seen_by_site = || {
+            let region = reading.writer_elsewhere.as_ref()?;
+            (!reading.overridden).then(|| refusal_because_of(region, &state.terms))
+        };
+        self.recorded_writer
+            .refusal(&state.terms)
+            .or_else(seen_by_site)
     }
 
     /// Call this when a renewal has given the permission.

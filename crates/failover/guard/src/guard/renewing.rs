@@ -115,17 +115,20 @@ impl Guard {
         };
 
         let (stored, reading) = reading::interpret(&self.state.terms, &done);
-        self.follow_record(&reading, now);
+        self.note_record(&reading, now);
         self.positions.note_revision(reading.position.revision);
 
         let mut permission = self.trust.judge(&reading, read.is_permitted(), now);
+        self.follow_forced_order(&stored, &reading, &permission);
+        self.set_start_condition();
         if permission == Permission::Granted
-            && let Some(why) = self.refusal_of_first_start()
+            && let Some(why) = self.refusal_of_first_start(&reading)
         {
             permission = Permission::Refused(why);
         }
 
-        self.state.note_leases(&stored);
+        self.weigh_stand_down(&reading, &permission, read.is_permitted(), now);
+        self.state.note_leases(&stored, now);
         let (renewal, next) = Renewal::begin(&mut self.state, stored, read, permission);
         self.phase = Phase::Renewing {
             renewal: Box::new(renewal),
@@ -166,6 +169,7 @@ impl Guard {
         let read_at = renewal.read_at();
         let is_last = *is_last;
         self.exchange.cancel();
+        self.conclude_stand_down();
         if result == Ok(Permission::Granted) && !is_last {
             self.publish_position(now);
         }

@@ -5,6 +5,7 @@
 //!                       │ no                           │ yes: it waits until that is undone,
 //!                       ▼                              │ or an operator decides
 //!     the old writer is reachable again, but its region is still lost ─► the stage is retried
+//!     a harmless stage has run out of attempts, and the outage lasts  ─► the stage is retried
 //! ```
 //!
 //! For an execution that a flip started, the reason is that flip. An execution that an operator
@@ -12,6 +13,7 @@
 //! gives way to a later outage. The operator can start it again if it is still needed.
 
 mod early_end;
+mod lasting_outage;
 mod stage_orders;
 mod writers;
 
@@ -53,6 +55,7 @@ impl Execution {
             self.asking_since = None;
         }
 
+        self.idle_since.get_or_insert(now);
         self.stays_because = self.why_it_stays_open(seen, now);
 
         let automatic_order = self.choose_automatic_order(seen, now);
@@ -78,6 +81,7 @@ impl Execution {
             .or_else(|| self.confirm_certain_loss(seen, now))
             .or_else(|| self.retry_with_returned_writer(seen, now))
             .or_else(|| self.retry_after_manual_promotion(seen))
+            .or_else(|| self.retry_during_outage(seen, now))
     }
 
     /// The record of `automatic_order`, if the execution still accepts that order.

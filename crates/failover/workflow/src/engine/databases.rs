@@ -12,6 +12,9 @@ use crate::{
     DatabaseNode, ExecutionId, ObligationId, Op, OrderVerb, Owed, PlannedRejoin, Promotion, Token,
 };
 
+/// Takes the place of an execution in the obligation that a promotion by hand leaves.
+const BY_HAND: &str = "manual";
+
 /// The open execution that holds a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder<'a> {
@@ -168,10 +171,16 @@ impl Engine {
     /// execution either.
     pub fn fence_after_promotion_by_hand(&mut self, owed: Owed) {
         let origin = Subject::Stage {
-            execution: ExecutionId("manual".to_owned()),
+            execution: ExecutionId(BY_HAND.to_owned()),
             stage: "promote".to_owned(),
         };
         self.owe(origin, owed);
+    }
+
+    /// The open obligation that covers a server, if a promotion by hand has left it.
+    pub fn fence_owed_by_hand(&self, cluster: &str, node: &DatabaseNode) -> Option<ObligationId> {
+        let id = self.fence_owed(cluster, node)?;
+        (self.obligations.get(&id)?.execution.0 == BY_HAND).then_some(id)
     }
 
     /// Whether an obligation reopens the writer of a cluster, or is about to be recorded.

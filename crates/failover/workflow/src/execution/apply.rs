@@ -209,6 +209,7 @@ impl Execution {
     /// [`Execution::observe`] computes it again.
     fn forget_observations(&mut self) {
         self.automatic_order = None;
+        self.idle_since = None;
         self.stays_because = None;
         for stage in &mut self.stages {
             stage.obsolete_question = None;

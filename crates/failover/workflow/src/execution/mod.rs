@@ -55,6 +55,8 @@ pub(super) struct Execution {
     pub loss_certain_since: Option<Mono>,
     /// Since when this process has observed a stage asking.
     pub asking_since: Option<Mono>,
+    /// Since when this process has observed the execution wait, without a new record.
+    pub idle_since: Option<Mono>,
     /// Why a running failover must make no change. This is not journaled.
     pub withdrawal: Option<Withdrawal>,
     /// Why the execution stays open although the reason for its start is gone.
@@ -168,6 +170,7 @@ impl Execution {
             automatic_order: None,
             loss_certain_since: None,
             asking_since: None,
+            idle_since: None,
             withdrawal: None,
             stays_because: None,
             blocked_start: None,

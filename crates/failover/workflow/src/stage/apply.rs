@@ -7,7 +7,7 @@ use crate::call::Shut;
 use crate::outputs::has_fenced;
 use crate::record::{Answer, Intent, Stamp, Then};
 use crate::retry_rules::{is_deferrable, outcome_text};
-use crate::{Act, DatabaseRole, OnFailure, Op, Outcome, Owed};
+use crate::{Act, DatabaseRole, OnFailure, Op, Outcome, Owed, RetryAdvice};
 
 impl Stage {
     /// Applies the intent of a call.
@@ -241,6 +241,13 @@ impl Stage {
                     Act::Apply => matches!(answer.outcome, Outcome::Unknown { .. }),
                     Act::Observe => !matches!(answer.outcome, Outcome::NotApplied { .. }),
                 };
+                self.has_run_out = !matches!(
+                    answer.outcome,
+                    Outcome::NotApplied {
+                        retry: RetryAdvice::Never,
+                        ..
+                    }
+                );
                 why.clone_into(&mut self.description);
                 self.fail(at);
             }
@@ -274,6 +281,7 @@ impl Stage {
             return Err(self.illegal_record("its time cannot be up"));
         }
 
+        self.has_run_out = !self.is_asking();
         let last_status = if self.is_asking() {
             "nobody has decided"
         } else if self.description.is_empty() {
@@ -302,6 +310,7 @@ impl Stage {
     pub fn pause_after_failure(&mut self, why: &str) {
         self.description = format!("{}; {why}", self.description);
         self.phase = Phase::Failed;
+        self.has_run_out = false;
         self.ended = None;
     }
 

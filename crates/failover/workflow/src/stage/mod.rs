@@ -118,6 +118,8 @@ pub(super) struct Stage {
     pub shut: Option<Shut>,
     /// For how many milliseconds the attempts that gave the role back had shut applications out.
     pub earlier_gaps_ms: Option<u64>,
+    /// The stage has last failed for lack of attempts or time, so a later attempt may succeed.
+    pub has_run_out: bool,
     /// The stage was given up, but its last attempt may still take effect.
     pub may_still_take_effect: bool,
     /// Since when the stage has waited for an operator.
@@ -240,6 +242,7 @@ impl Stage {
             unfenced_region: None,
             shut: None,
             earlier_gaps_ms: None,
+            has_run_out: false,
             may_still_take_effect: false,
             waits_since: None,
             obsolete_question: None,

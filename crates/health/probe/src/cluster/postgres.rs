@@ -1,4 +1,5 @@
-//! PostgreSQL: one new session per member and round, with a single query.
+//! PostgreSQL: one new session per member and round, with a single query. At a standby, the newest
+//! session stays open, and answers when the server has no free connection.
 //!
 //! The monitoring role needs no permissions beyond logging in. With `pg_monitor` it also sees the
 //! state of replication connections, and which commits wait for them.
@@ -8,7 +9,7 @@ use std::time::Duration;
 use pointsman_cluster::{DatabaseFacts, Facts, LogEnd};
 use pointsman_config::{DatabaseTarget, PostgresOptions};
 use pointsman_io::postgres::{Login, Session, SqlFailure};
-use pointsman_io::{Contact, Failure, Net};
+use pointsman_io::{Contact, Failure, FailureClass, Net};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::FromSql;
@@ -77,6 +78,7 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
            AND CASE WHEN cardinality($1::text[]) > 0 THEN rolname = ANY ($1::text[])
                     ELSE NOT rolsuper AND NOT rolreplication AND rolname <> session_user END) AS free,
        to_regclass('pointsman.fenced_role') IS NOT NULL AS has_fence,
+       (SELECT rolconnlimit >= 0 FROM pg_roles WHERE rolname = session_user) AS has_connection_limit,
        CASE WHEN NOT pg_is_in_recovery() THEN (pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::text END AS flushed,
        CASE WHEN NOT pg_is_in_recovery()
             THEN coalesce(pg_last_wal_replay_lsn() - '0/0'::pg_lsn,
@@ -121,7 +123,50 @@ async fn ask(
     target: &DatabaseTarget,
     contact: &mut Contact,
 ) -> Result<DatabaseFacts, SqlFailure> {
-    let session = Session::open(contact, net, &login(options, target)).await?;
+    let login = login(options, target);
+
+    let session = match Session::open(contact, net, &login).await {
+        Ok(session) => session,
+        Err(error) if error.is(&SqlState::TOO_MANY_CONNECTIONS) => {
+            let Some(reserved) = login.reserved(net) else {
+                return Err(error);
+            };
+            let asked = read(&reserved, options, target, contact).await;
+            return asked.map(|(facts, _)| facts).map_err(|_| error);
+        }
+        Err(error) => {
+            // A server that shuts down may be waiting for its sessions to end.
+            if error.failure.class != FailureClass::Silent {
+                login.end_reserved(net);
+            }
+            return Err(error);
+        }
+    };
+
+    let (facts, row) = read(&session, options, target, contact).await?;
+
+    let unneeded = if get(&row, "has_connection_limit") != Some(false) {
+        // A reserved session would take one of the role's connections from a promotion.
+        login.end_reserved(net);
+        Some(session)
+    } else if facts.standby {
+        login.reserve(net, session)
+    } else {
+        // If the server has just been promoted, the rest of the promotion may need the reserve.
+        Some(session)
+    };
+    if let Some(session) = unneeded {
+        session.finish(net);
+    }
+    Ok(facts)
+}
+
+async fn read(
+    session: &Session,
+    options: &PostgresOptions,
+    target: &DatabaseTarget,
+    contact: &Contact,
+) -> Result<(DatabaseFacts, Row), SqlFailure> {
     let roles = &options.application.roles;
     let row = match session
         .row(STATUS_QUERY, &[roles], contact.deadline())
@@ -136,9 +181,9 @@ async fn ask(
         asked => asked?,
     };
 
-    let fenced = fenced(&session, &row, !roles.is_empty(), contact).await?;
-    session.finish(net);
-    facts(&row, fenced).ok_or_else(|| invalid_response(target).into())
+    let fenced = fenced(session, &row, !roles.is_empty(), contact).await?;
+    let facts = facts(&row, fenced).ok_or_else(|| invalid_response(target))?;
+    Ok((facts, row))
 }
 
 /// The failure for a server that speaks the protocol but is not PostgreSQL.

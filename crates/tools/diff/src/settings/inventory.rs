@@ -822,6 +822,7 @@ impl<'a> Inventory<'a> {
                 hold,
                 cooldown,
                 has_own_cooldown,
+                lost_host_skips_cooldown,
                 activate,
                 deactivate,
                 place: _,
@@ -835,6 +836,7 @@ impl<'a> Inventory<'a> {
                 shown("turns", trigger.describe_turns()),
                 shown("for", show_span(*hold)),
                 shown("cooldown", format!("{}{default}", show_span(*cooldown))),
+                shown("lost_host_skips_cooldown", lost_host_skips_cooldown),
                 region("activate", *activate),
                 region("deactivate", *deactivate),
             ];

@@ -67,7 +67,7 @@ impl AssumedGuards {
                         "This site cannot read the guards of {place}, so they are treated as \
                          absent."
                     )),
-                    GuardState::Incomplete | GuardState::Mismatched => {}
+                    GuardState::Incomplete | GuardState::Mismatched | GuardState::StoodDown => {}
                 }
             }
         }

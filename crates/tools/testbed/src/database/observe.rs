@@ -54,6 +54,7 @@ impl Cluster {
             garbled: false,
             stuck: None,
             guarded: self.has_guards,
+            stood_down: None,
             serves_clients: false,
             guarded_logs: Vec::new(),
         })

@@ -18,6 +18,8 @@ pub enum Fault {
     SingleCrash(usize),
     /// An operator restarts the server once.
     ServerRestart(usize),
+    /// The same with a checkpoint that takes this long, and makes progress all the time.
+    SlowRestart(usize, Duration),
     /// The server is down for 12 s and up for 7 s, again and again.
     CrashLoop(usize),
     /// An operator stops the server cleanly.
@@ -204,6 +206,7 @@ impl fmt::Display for Fault {
         let (what, place) = match *self {
             Self::ServerCrash(region) => ("a crash of the server in", REGIONS[region]),
             Self::SingleCrash(region) => ("a single crash of the server in", REGIONS[region]),
+            Self::SlowRestart(region, _) => ("a slow restart of the server in", REGIONS[region]),
             Self::ServerRestart(region) => ("a restart of the server in", REGIONS[region]),
             Self::CrashLoop(region) => ("a crash loop of the server in", REGIONS[region]),
             Self::ServerStop(region) => ("a clean stop of the server in", REGIONS[region]),
@@ -288,6 +291,7 @@ impl Installation {
         match fault {
             Fault::SingleCrash(region) => self.crash_server(region),
             Fault::ServerRestart(region) => self.restart_server(region),
+            Fault::SlowRestart(region, takes) => self.restart_server_slowly(region, takes),
             Fault::GuardKill(region) => self.kill_guard(region),
             Fault::GuardRestart(region) => self.stop_guard(region),
             Fault::CrashLoop(region) => self.loop_crashes(region, self.now),

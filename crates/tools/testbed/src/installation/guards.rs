@@ -3,13 +3,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use pointsman_base::{Failure, Mono, TimeLimit};
+use pointsman_base::{Failure, Mono, TimeLimit, Timestamp};
 use pointsman_etcd_protocol::{ConnectionChoice, EtcdAnswer, EtcdError};
 use pointsman_guard::{
     ASK_MAX, Guard, GuardOutput, GuardPredecessor, GuardRequestId, GuardTerms, GuardedRole,
     ServerActivity, ServerEnding, ServerPlacement, ServerSighting,
 };
-use pointsman_store_protocol::guards::{GuardStop, GuardedLog, of_region};
+use pointsman_store_protocol::guards::{
+    ForcedPrimary, GuardStop, GuardedLog, WriterRecord, of_region,
+};
 
 use super::layout::{REGIONS, SITES};
 use super::network::Node;
@@ -45,7 +47,9 @@ pub(super) struct GuardUnit {
     pub refuses_primary: bool,
     /// The note in the runtime directory.
     permitted_until: Option<Mono>,
+    stood_down_since: Option<i64>,
     last_stop: Option<GuardStop>,
+    record: Option<WriterRecord>,
     /// When etcd last got a renewal.
     renewed_at: Mono,
     started_at: Mono,
@@ -128,10 +132,16 @@ impl Installation {
             rate: self.conditions.host_clock_rates[region],
             wall_offset: Duration::ZERO,
         };
+        let forced = self.hosts[region].forced.clone();
         let unit = &mut self.hosts[region].guard;
         unit.started_at = self.now;
         unit.refuses_primary = false;
+        if !unit.is_disarmed {
+            unit.stood_down_since = None;
+        }
         let predecessor = GuardPredecessor {
+            forced,
+            stood_down_since: unit.stood_down_since,
             is_armed: !unit.is_disarmed,
             permitted_until: unit.permitted_until.take(),
             last_stop: unit.last_stop.clone(),
@@ -210,7 +220,8 @@ impl Installation {
         };
 
         let sighting = ServerSighting {
-            placement: if is_running {
+            progress: host.progress,
+            placement: if is_running || activity == ServerActivity::Stopping {
                 ServerPlacement::Inside
             } else {
                 ServerPlacement::Stopped
@@ -433,6 +444,22 @@ impl Installation {
                 });
             }
             GuardOutput::PassOnPermission(until) => unit.permitted_until = Some(until),
+            GuardOutput::PassOnRecord(record) => unit.record = Some(record),
+            GuardOutput::EndForcedOrder(why) => {
+                self.hosts[region].forced = None;
+                self.note(format_args!(
+                    "the forced order in {} ends: {why}",
+                    REGIONS[region]
+                ));
+            }
+            GuardOutput::PassOnStandDown(since) => {
+                let has_begun = unit.stood_down_since.is_none() && since.is_some();
+                unit.stood_down_since = since;
+                if has_begun {
+                    self.note(format_args!("the guard in {} stands down", REGIONS[region]));
+                    self.reach("a guard stands down");
+                }
+            }
             GuardOutput::Exit(result) => {
                 if let Err(why) = &result {
                     self.note(format_args!(
@@ -546,6 +573,35 @@ impl Installation {
             self.allow_writer(region);
         }
         has_etcd
+    }
+
+    /// `pointsman guard --force-primary`, without its checks. It takes some seconds.
+    pub fn force_primary(&mut self, region: usize) {
+        self.note(format_args!(
+            "OPERATOR runs pointsman guard db {} --force-primary",
+            REGIONS[region]
+        ));
+        self.note_forced_primary(region);
+
+        let host = &mut self.hosts[region];
+        host.forced = Some(ForcedPrimary {
+            at: Timestamp::UNIX_EPOCH,
+            reason: "etcd is lost".to_owned(),
+            overrides: host.guard.record.clone(),
+        });
+        host.guard.is_disarmed = true;
+        self.end_guard(region, "");
+
+        self.within(30, move |it| it.is_server_responding(region));
+        if self.is_standby(region) {
+            self.cluster.promote(region);
+        }
+        self.cluster.open(region);
+    }
+
+    /// Whether the host still keeps the order of [`Self::force_primary`].
+    pub fn is_forced(&self, region: usize) -> bool {
+        self.hosts[region].forced.is_some()
     }
 
     /// Announces the last moment before a writer is stopped, unless another renewal comes first.

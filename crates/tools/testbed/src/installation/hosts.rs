@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_guard::{ServerActivity, ServerEnding};
+use pointsman_store_protocol::guards::ForcedPrimary;
 
 use super::agents::Sessions;
 use super::guards::GuardUnit;
@@ -19,6 +20,8 @@ const MARIADB_RESTARTS_AFTER: Duration = Duration::from_secs(5);
 /// The two phases of [`Fault::CrashLoop`].
 const LOOP_DOWN: Duration = Duration::from_secs(12);
 const LOOP_UP: Duration = Duration::from_secs(7);
+/// How often a guard notices that a shutdown makes progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Host {
@@ -38,6 +41,8 @@ pub(super) struct Host {
     /// When the server's present process has started.
     pub started_at: Mono,
     pub guard: GuardUnit,
+    /// The file of `guard --force-primary`.
+    pub forced: Option<ForcedPrimary>,
     pub sessions: Sessions,
     /// What has happened while the host was paused.
     backlog: Vec<Event>,
@@ -48,6 +53,8 @@ pub(super) struct Host {
     was_paused: bool,
     /// When the standby next tries to connect.
     pub reconnects_at: Mono,
+    /// The steps that its guard has seen shutdowns make.
+    pub progress: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -58,6 +65,8 @@ enum Unit {
     AwaitingRestart,
     Starting,
     Running,
+    /// It refuses connections, and writes its last checkpoint.
+    Checkpointing,
     /// It was killed, and still accepts commits.
     Stopping,
 }
@@ -66,6 +75,7 @@ impl Host {
     pub fn activity(&self) -> ServerActivity {
         match self.server {
             Unit::Running | Unit::Stopping => ServerActivity::Running,
+            Unit::Checkpointing => ServerActivity::Stopping,
             Unit::Starting | Unit::AwaitingRestart => ServerActivity::Starting,
             Unit::Stopped if self.wants_server => ServerActivity::Starting,
             Unit::Stopped => ServerActivity::Down(self.ending.unwrap_or(ServerEnding::Deliberate)),
@@ -159,6 +169,7 @@ impl Installation {
         let boots = self.hosts[region].boots + 1;
         self.hosts[region] = Host {
             boots,
+            forced: self.hosts[region].forced.take(),
             ..Host::default()
         };
         self.cluster.servers[region].stop(Power::Dead);
@@ -267,7 +278,7 @@ impl Installation {
                     move |it| it.end_server(region, ServerEnding::Deliberate),
                 );
             }
-            Unit::Starting | Unit::AwaitingRestart => {
+            Unit::Starting | Unit::AwaitingRestart | Unit::Checkpointing => {
                 self.end_server(region, ServerEnding::Deliberate);
             }
             Unit::Stopping | Unit::Stopped => {}
@@ -289,6 +300,26 @@ impl Installation {
             self.stop_server_cleanly(region);
             self.request_start(region);
         }
+    }
+
+    /// `systemctl restart`, if the shutdown takes this long.
+    pub(super) fn restart_server_slowly(&mut self, region: usize, takes: Duration) {
+        self.stop_server_cleanly(region);
+        self.continue_checkpoint(region, takes);
+    }
+
+    fn continue_checkpoint(&mut self, region: usize, left: Duration) {
+        if left.is_zero() {
+            self.hosts[region].server = Unit::Stopped;
+            return self.request_start(region);
+        }
+
+        let step = left.min(PROGRESS_EVERY);
+        self.change_server(region, Unit::Checkpointing, step, move |it| {
+            it.hosts[region].progress += 1;
+            it.continue_checkpoint(region, left - step);
+        });
+        self.report_placement(region);
     }
 
     /// The server's process dies once, and could start again.

@@ -294,6 +294,15 @@ impl Installation {
         self.safety.is_ordered = true;
     }
 
+    /// A replaced primary that is forced only becomes a second writer.
+    pub(super) fn note_forced_primary(&mut self, region: usize) {
+        if self.is_standby(region) {
+            self.note_promotion_by_hand(region);
+        } else {
+            self.safety.accepts_two_writers = self.is_open(1 - region);
+        }
+    }
+
     pub(super) fn accept_cloud_promotion(&mut self) {
         self.safety.accepts_two_writers = true;
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_attempt::{
-    Task, change_record, lift_unneeded_bar, perform, prepare, read_fence_records, read_fences,
-    readiness, readiness_time_limit, reopen, unknown,
+    Task, change_record, change_stand_down, lift_unneeded_bar, perform, prepare,
+    read_fence_records, read_fences, readiness, readiness_time_limit, reopen, unknown,
 };
 use pointsman_base::{Mono, Now, TimeLimit};
 use pointsman_cluster::Linearizable;
@@ -134,6 +134,13 @@ impl Running {
             self.spawn(Purpose::Chore, async move |agents| {
                 // The daemon decides again after a failure.
                 let _ = change_record(agents, &change, &site).await;
+                Finished::Chore
+            });
+        }
+        for change in self.site.daemon.take_stand_down_changes(now) {
+            let site = self.site.daemon.setup().config.site.name.clone();
+            self.spawn(Purpose::Chore, async move |agents| {
+                let _ = change_stand_down(agents, &change, &site).await;
                 Finished::Chore
             });
         }

@@ -9,36 +9,13 @@ use fastrand::Rng;
 use pointsman_decide::OrderKind;
 use pointsman_test_support::seeds;
 use pointsman_testbed::installation::{
-    Conditions, EU, Fault, Installation, Layout, Moment, Partition, REGIONS, US,
+    Conditions, EU, Fault, Installation, Layout, Moment, Partition, US,
 };
 
-const RECORD: &str = "writers/db";
-
-/// What happens to Pointsman itself during a history.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Disturbance {
-    None,
-    LeaderKilled,
-    LeaderFrozen,
-}
-
-impl Disturbance {
-    fn any(rng: &mut Rng) -> Self {
-        [Self::None, Self::LeaderKilled, Self::LeaderFrozen][rng.usize(..3)]
-    }
-
-    /// Replaces the leader for 20 s. A frozen one then continues with what it was doing.
-    fn begin(self, it: &mut Installation) {
-        let leader = it.leader().unwrap_or_default();
-        let fault = match self {
-            Self::None => return,
-            Self::LeaderKilled => Fault::SiteKill(leader),
-            Self::LeaderFrozen => Fault::SiteFreeze(leader),
-        };
-        it.begin(fault);
-        it.after(Duration::from_secs(20), move |it| it.end(fault));
-    }
-}
+use crate::support::{
+    Disturbance, RECORD, assert_records, check, switch_over_and_rejoin,
+    write_head_as_released_leader,
+};
 
 /// Plays a history for each seed, in an installation with guards whose record names the writer.
 fn for_seeds(is_mariadb: Option<bool>, history: impl Fn(&mut Installation, &mut Rng)) {
@@ -60,43 +37,9 @@ fn for_seeds(is_mariadb: Option<bool>, history: impl Fn(&mut Installation, &mut 
     }
 }
 
-#[track_caller]
-fn check(it: &Installation, holds: bool) {
-    assert!(holds, "{}", it.story.join("\n"));
-}
-
-#[track_caller]
-fn assert_records(it: &mut Installation, region: usize) {
-    let wanted = format!("\"region\":\"{}\"", REGIONS[region]);
-    let is_named = it
-        .store()
-        .text(RECORD)
-        .is_some_and(|text| text.contains(&wanted));
-    check(it, is_named);
-}
-
 fn switch_automation_off(it: &mut Installation) {
     let expires = it.clock_of(0).wall + Duration::from_secs(3600);
     it.order(OrderKind::AutomationOff { expires });
-}
-
-/// Moves the writer, and rebuilds the old one as its standby.
-fn switch_over_and_rejoin(it: &mut Installation) {
-    it.order(Installation::move_to(US));
-    it.within(60, |it| it.can_commit(US) && it.serves());
-    it.rebuild(EU);
-    it.pass(30);
-}
-
-/// A leader of an earlier release leaves this field out of each head that it writes.
-fn write_head_as_released_leader(it: &mut Installation) {
-    let head = it.store().text("head").expect("a leader has written");
-    let mut head: serde_json::Value = serde_json::from_str(head).expect("the head is JSON");
-    head.as_object_mut()
-        .expect("it is an object")
-        .remove("writers")
-        .expect("it has a series");
-    it.store().set("head", Some(&head.to_string()));
 }
 
 #[test]
@@ -126,6 +69,22 @@ fn a_restored_old_primary_starts_only_on_an_operators_order() {
         it.within(30, |it| it.is_open(EU));
         it.pass(10);
         assert_records(it, EU);
+    });
+}
+
+#[test]
+fn a_restored_old_primary_stays_down_while_a_restored_etcd_waits_for_a_site() {
+    for_seeds(Some(false), |it, _| {
+        let snapshot = it.snapshot_of(EU);
+        it.begin(Fault::EtcdRestore);
+        switch_over_and_rejoin(it);
+        it.end(Fault::EtcdRestore);
+        it.begin(Fault::SiteKill(1));
+
+        it.pass(30);
+        it.restore(&snapshot);
+        it.pass(30);
+        check(it, !it.is_server_responding(EU) && it.can_commit(US));
     });
 }
 
@@ -251,8 +210,7 @@ fn a_fenced_writer_gets_its_role_back_if_the_standby_dies_before_the_request() {
         it.order(Installation::move_to(US));
 
         it.within(30, |it| it.has(loss));
-        it.pass(3);
-        check(it, !it.is_open(EU));
+        it.within(3, |it| !it.is_open(EU));
         it.within(60, |it| it.can_commit(EU));
         check(it, it.has_guard_key(US, "barred") && it.promotions() == 0);
 
@@ -273,7 +231,8 @@ fn a_fenced_writer_stays_fenced_if_the_standby_dies_after_the_request() {
         it.order(Installation::move_to(US));
 
         it.within(30, |it| it.has(Fault::PowerCut(US)));
-        it.within(25, |it| it.was_paged("cannot write"));
+        // A leader that keeps running pages after its second attempt has timed out too.
+        it.within(30, |it| it.was_paged("cannot write"));
         it.pass(90);
         assert_records(it, US);
         check(it, !it.is_open(EU) && !it.has_guard_key(US, "barred"));

@@ -99,6 +99,9 @@ impl Narrator for DaemonNarrator<'_> {
         let mut findings = self.observer.findings(&Scope::everything(setup));
         findings.obstacles.clone_from(obstacles);
         findings.lost_sites = self.observer.lost_sites(&daemon.site_views());
+        if !findings.lost_sites.is_empty() {
+            findings.exposure = daemon.oversight.exposure(daemon.situation());
+        }
         let name_servers = &daemon.reported.name_servers;
         findings.name_servers = name_servers.silent(&setup.config, self.observer.now);
         if let Some(rehearsed) = &daemon.reported.rehearsed {

@@ -84,7 +84,9 @@ pub(super) fn protection(
         return Some(Finding::unprotected(Unprotected::NoStandby, description));
     };
 
-    if !best.is_protected() && remote_servers().any(|server| is_unmeasured(topology, server)) {
+    // A standby that denies the login may be in any state, but it cannot be promoted.
+    let may_protect = |server| is_unmeasured(topology, server) && !is_denied(topology, server);
+    if !best.is_protected() && remote_servers().any(may_protect) {
         return None;
     }
     Some(best)
@@ -150,6 +152,10 @@ fn is_unmeasured(topology: Topology<'_>, server: usize) -> bool {
     )
 }
 
+fn is_denied(topology: Topology<'_>, server: usize) -> bool {
+    matches!(topology.view(server), NodeView::Denied(_))
+}
+
 /// Whether one server in another region could take over from the writer.
 fn protection_by(
     topology: Topology<'_>,
@@ -163,6 +169,7 @@ fn protection_by(
     let standby = topology.facts(server).filter(|facts| facts.standby);
     let (Some(standby), Some(writer_facts)) = (standby, topology.facts(writer)) else {
         let state = match topology.role(server) {
+            _ if is_denied(topology, server) => "rejects Pointsman's login",
             NodeRole::Fenced => "is fenced",
             NodeRole::Refuses => "refuses connections",
             _ => "does not answer",
@@ -352,7 +359,7 @@ mod tests {
                 not(NoWriter),
             ),
             ("ab", vec![fenced(), of(0)], not(NoWriter)),
-            ("ab", vec![writer(), denied()], None),
+            ("ab", vec![writer(), denied()], not(NoStandby)),
             ("ab", vec![denied(), of(0)], None),
             ("ab", vec![silent(), silent()], None),
         ] {

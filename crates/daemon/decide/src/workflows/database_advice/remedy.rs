@@ -141,7 +141,7 @@ impl Adviser<'_> {
             .or_else(|| self.server_reached_by_other_sites(from));
         let Some(server) = next_writer else {
             return Remedy::advice_only(
-                "No standby can take over: start or repair the last primary.",
+                "No standby can take over, so the last primary must run again.",
             );
         };
 

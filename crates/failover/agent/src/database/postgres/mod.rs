@@ -17,6 +17,7 @@ mod publications;
 mod record;
 pub(super) mod rejoin;
 pub(super) mod returned_sessions;
+mod room;
 mod sessions;
 mod takeover;
 mod trial;

@@ -12,6 +12,7 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{FromSql, PgLsn};
 
+use super::room::open_session;
 use crate::database::task::Task;
 use pointsman_attempt::Pulse;
 
@@ -252,7 +253,7 @@ async fn log_in(
         password: task.op.password.as_ref(),
         application_name: &session_name(task),
     };
-    Session::open(contact, task.agents.net(), &login).await
+    open_session(contact, task, spec, &login).await
 }
 
 /// A standby without a connection reports the timeline of its last checkpoint, which may be older

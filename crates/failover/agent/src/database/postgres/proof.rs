@@ -6,6 +6,7 @@ use pointsman_io::Contact;
 use pointsman_io::postgres::{Login, Session, SqlFailure};
 
 use super::node::Node;
+use super::room::open_session;
 use super::written;
 use crate::database::task::Task;
 
@@ -93,5 +94,5 @@ pub(super) async fn log_in(node: &Node, task: Task<'_>, role: &str) -> Result<Se
         password: password.and_then(|(_, password)| password.as_ref()),
         application_name: "pointsman proof",
     };
-    Session::open(&mut contact, task.agents.net(), &login).await
+    open_session(&mut contact, task, &node.spec, &login).await
 }

@@ -1,0 +1,255 @@
+//! `guard --force-primary`: makes this host's server the writer while etcd has no quorum.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use pointsman_agent::{
+    FORCED_STATUS, GuardSettings, GuardedServer, Patronictl, ServerProcess, last_writer_record,
+};
+use pointsman_base::ClusterId;
+use pointsman_cluster::{Facts, NodeView};
+use pointsman_config::Config;
+use pointsman_io::{Clock, Net};
+use pointsman_store_protocol::guards::{ForcedPrimary, WriterRecord};
+
+use super::units::GuardUnit;
+use crate::cli::args::GuardArguments;
+use crate::cli::systemd::{property, systemctl, write_public};
+use crate::cli::text::complain;
+
+/// How long etcd must stay without an answer. An election takes less.
+const QUORUM_SHOWS_WITHIN: Duration = Duration::from_secs(6);
+/// How long the guard may take to start again.
+const GUARD_STARTS_WITHIN: Duration = Duration::from_secs(30);
+/// The longest wait for the next check of the sites.
+const CHECK_WAIT_MAX: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How long a standby may replay its log before it is promoted, in seconds.
+const PROMOTION_SECONDS: &str = "3600";
+
+/// Replaces the options that describe the server and the sites with those of the installed guard.
+pub(super) fn take_installed_options(arguments: &mut GuardArguments) -> Result<(), String> {
+    let own = GuardUnit::new(&arguments.cluster, &arguments.name);
+    let Some(server) = own.values_of("unit").pop() else {
+        return Err(format!(
+            "{} is not installed here. Run this command on the host of the database server, with \
+             the guard's `--name` if it has one: `systemctl list-unit-files 'pointsman-guard*'` \
+             lists the guards",
+            own.name()
+        ));
+    };
+    if !own.has_word(&arguments.region) {
+        return Err(format!(
+            "this host's server is not in {}. Name its own region, or run the command on a host \
+             there",
+            arguments.region
+        ));
+    }
+
+    let sites = own.values_of("ask");
+    arguments.sites = sites.iter().filter_map(|it| it.parse().ok()).collect();
+    arguments.ask_ca = own.values_of("ask-ca").pop().map(PathBuf::from);
+    arguments.data = own.values_of("data").pop().map(PathBuf::from);
+    arguments.unit = Some(server);
+    Ok(())
+}
+
+/// Returns the message for the operator. `server` is the server's unit.
+pub(super) async fn force_primary(
+    config: &Config,
+    cluster: ClusterId,
+    guard: &GuardSettings,
+    server: &str,
+    reason: String,
+) -> Result<String, String> {
+    let own = GuardUnit::new(&guard.cluster, &guard.name);
+    let record = last_writer_record(&own.runtime_directory());
+
+    complain("looking for a quorum of etcd, and for another primary\n");
+    tokio::try_join!(
+        ensure_no_quorum(guard),
+        ensure_sites_have_no_quorum(guard),
+        ensure_no_other_writer(config, cluster, guard, record.as_ref()),
+    )?;
+    complain(
+        "warning: another primary may still be running where this host cannot reach it. Keep it \
+         stopped: its commits from now on, and any that this server lacks, will be lost\n",
+    );
+
+    let order = ForcedPrimary {
+        at: Clock.now().wall,
+        reason,
+        overrides: record,
+    };
+    give_to_guard(&own, &order).await?;
+
+    // The guard's refusals may have used up the unit's start limit.
+    let _ = systemctl(&["reset-failed", server]);
+    systemctl(&["start", server])?;
+    promote(&guard.server, server)?;
+
+    // A site refuses the dial until it has checked the server again.
+    let schedule = &config.clusters[cluster].schedule;
+    tokio::time::sleep((schedule.interval + schedule.timeout).min(CHECK_WAIT_MAX)).await;
+
+    let services = Vec::from_iter(config.services.ids());
+    let service = match services[..] {
+        [only] => config.services.name(only).to_string(),
+        _ => "SERVICE".to_owned(),
+    };
+
+    Ok(format!(
+        "This server is the primary of `{cluster}` now. Send the clients here, at every site that \
+         is left:\n  pointsman dial {service} {region}=100 --reason 'forced primary'\n\
+         The sites record the change as soon as etcd is back.",
+        cluster = guard.cluster,
+        region = guard.region
+    ))
+}
+
+fn use_failover(who: &str) -> String {
+    format!(
+        "{who}, so the sites can move the primary safely. `pointsman status` at a site prints the \
+         command"
+    )
+}
+
+async fn ensure_no_quorum(guard: &GuardSettings) -> Result<(), String> {
+    let until = Clock.deadline(QUORUM_SHOWS_WITHIN);
+    loop {
+        if let Ok(Ok(_)) = until.bound(guard.registration()).await {
+            return Err(use_failover("etcd has a quorum"));
+        }
+        if until.sleep(POLL_EVERY).await.is_err() {
+            return Ok(());
+        }
+    }
+}
+
+/// A firewall may hide etcd from this host alone.
+async fn ensure_sites_have_no_quorum(guard: &GuardSettings) -> Result<(), String> {
+    // A site needs some seconds to notice that it has lost etcd.
+    tokio::time::sleep(QUORUM_SHOWS_WITHIN).await;
+
+    if guard.sites_are_alone().await.contains(&Ok(false)) {
+        return Err(use_failover(
+            "this host does not reach etcd, but a site does",
+        ));
+    }
+    Ok(())
+}
+
+async fn ensure_no_other_writer(
+    config: &Config,
+    cluster: ClusterId,
+    guard: &GuardSettings,
+    record: Option<&WriterRecord>,
+) -> Result<(), String> {
+    let net = Net::new();
+    let cluster = &config.clusters[cluster];
+    let own_address = guard.own_address();
+
+    for group in cluster.groups.iter().map(|id| &config.groups[*id]) {
+        let timeout = cluster.schedule.timeout;
+        let views = pointsman_probe::cluster::views(&net, cluster, group, timeout).await;
+
+        for (member, view) in group.members.iter().zip(views) {
+            let region: &str = config.regions.name(member.region);
+            let address = member.endpoint.to_string();
+            let may_be_own = own_address.as_ref().is_none_or(|it| address.contains(it));
+            if region == guard.region && may_be_own {
+                continue;
+            }
+
+            let is_recorded = record.is_some_and(|it| it.region == region);
+            let finding = match view {
+                NodeView::Answered(Facts::Database(facts)) if !facts.standby && !facts.fenced => {
+                    "is a running primary"
+                }
+                // The servers may admit only the sites.
+                NodeView::Denied(_) if is_recorded => "is running, and was the primary last",
+                _ => continue,
+            };
+            return Err(format!(
+                "{address} in {region} {finding}. Send the clients there, or stop that server and \
+                 repeat this command"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Restarts the guard with the order. The server is not affected by that.
+async fn give_to_guard(own: &GuardUnit, order: &ForcedPrimary) -> Result<(), String> {
+    let (drop_in, text) = own.order_drop_in();
+    write_public(&own.order_file(), &serde_json::json!(order).to_string())?;
+    write_public(&drop_in, &text)?;
+    write_public(&own.marker(), "")?;
+    systemctl(&["daemon-reload"])?;
+
+    // A guard that is asked to stop waits until etcd has deleted its record.
+    let unit = own.name();
+    let _ = systemctl(&["kill", "--signal=KILL", &unit]);
+    systemctl(&["start", "--no-block", &unit])?;
+
+    let until = Clock.deadline(GUARD_STARTS_WITHIN);
+    while until.sleep(POLL_EVERY).await.is_ok() {
+        if property(&unit, "ActiveState")? == "active"
+            && property(&unit, "StatusText")? == FORCED_STATUS
+        {
+            return Ok(());
+        }
+    }
+    Err(format!(
+        "the guard has not taken the order, and `journalctl -u {unit}` says why. Repeat this \
+         command once that is corrected"
+    ))
+}
+
+/// Promotes the running server, unless it is a primary already.
+fn promote(server: &GuardedServer, unit: &str) -> Result<(), String> {
+    let is_under_patroni = Patronictl::of_command(&property(unit, "ExecStart")?).is_some();
+    let last_step = match server {
+        GuardedServer::Postgres(data) if !is_under_patroni => return promote_postgres(data),
+        GuardedServer::Postgres(_) => {
+            "If it is a standby cluster, run `patronictl edit-config --set standby_cluster=null`"
+        }
+        GuardedServer::Mysql(..) => {
+            "If it is a replica, let it apply its relay log, and run `STOP REPLICA; RESET REPLICA \
+             ALL;`. Then run `SET GLOBAL read_only = OFF;`"
+        }
+    };
+    Err(format!(
+        "the guard now allows this server to be the primary, but you must promote it yourself. \
+         {last_step}. Then send the clients here with `pointsman dial`, at every site that is left"
+    ))
+}
+
+fn promote_postgres(data: &Path) -> Result<(), String> {
+    if !data.join("standby.signal").exists() {
+        return Ok(());
+    }
+
+    let program = ServerProcess::of_postgres(data)?.and_then(ServerProcess::executable);
+    let pg_ctl = program
+        .ok_or("the server has not started; see its log, and repeat this command")?
+        .with_file_name("pg_ctl");
+    let failed = |why: &dyn std::fmt::Display| format!("{} failed: {why}", pg_ctl.display());
+
+    let owner = data.metadata().map_err(|why| failed(&why))?;
+    let output = Command::new(&pg_ctl)
+        .args(["promote", "--wait", "--timeout", PROMOTION_SECONDS, "-D"])
+        .arg(data)
+        .current_dir("/")
+        .uid(owner.uid())
+        .gid(owner.gid())
+        .output()
+        .map_err(|why| failed(&why))?;
+    if !output.status.success() {
+        return Err(failed(&String::from_utf8_lossy(&output.stderr).trim()));
+    }
+    Ok(())
+}
