@@ -31,6 +31,9 @@ from servers import server_process
 PAGE = "manage-hosts"
 NEW_SITE = Node("dxb1", Place.DUBAI, 3)
 ETCD = "pointsman-etcd"
+ETCD_PORTS = 2
+# The program still runs with one more byte, and counts as another one.
+CHANGE_ETCD = "echo >>/usr/bin/pointsman-etcd"
 
 
 def block(lab: Lab, containing: str) -> str:
@@ -102,8 +105,7 @@ def renew_certificates(lab: Lab) -> None:
 def upgrade_hosts(lab: Lab) -> None:
     """A copy is another file, and so counts as another program."""
     for host in [*lab.sites, *lab.system.server_hosts]:
-        for program in ["/usr/bin/pointsman", "/usr/bin/etcd"]:
-            host.shell(f"cp {program} {program}.new; mv {program}.new {program}")
+        host.shell(f"cp /usr/bin/pointsman /usr/bin/pointsman.new; mv /usr/bin/pointsman{{.new,}}; {CHANGE_ETCD}")
         host.shell(block(lab, "install --yes\n"))
         until_complete(lab)
         outdated = host.shell("ls -l /proc/[0-9]*/exe 2>/dev/null | grep deleted || true")
@@ -171,6 +173,12 @@ def refuse_bundles(lab: Lab) -> None:
     too_old = f"--yes --host {site.node.name} --etcd-program /usr/local/bin/old-etcd"
     if lab.guards:
         expect_no_change(lab, workstation, own, too_old, "guards need 3.4.31")
+    site.write("/usr/local/bin/new-etcd", "#!/bin/sh\necho 'etcd Version: 3.7.1'\n")
+    site.shell("chmod +x /usr/local/bin/new-etcd")
+    expect_no_change(lab, site, own, "--yes --etcd-program /usr/local/bin/new-etcd", "does not support that step")
+
+    listeners = site.shell("ss --no-header --listening --tcp --numeric 'sport = 2479 or sport = 2480'")
+    expect(f"etcd to listen only on the site's address: {listeners}", listeners.count(site.node.address) == ETCD_PORTS)
 
     edit(lab, "pointsman.yaml", {"version: 1\n": "version: 1\n# from the operator\n"})
     write_bundles(lab)
@@ -228,7 +236,7 @@ def keep_quorum(lab: Lab) -> None:
 
     before = processes([second], ETCD)
     expect("a needed member to stay", "quorum" in first.shell("pointsman uninstall --yes 2>&1", check=False))
-    second.shell("cp /usr/bin/etcd /usr/bin/etcd.new; mv /usr/bin/etcd.new /usr/bin/etcd; pointsman install --yes")
+    second.shell(f"{CHANGE_ETCD}; pointsman install --yes")
     expect("a needed member to keep running", processes([second], ETCD) == before)
 
     lost.shell(f"systemctl start --no-block {ETCD}; sleep 5")

@@ -1,5 +1,6 @@
-"""Faults of the credentials that the sites' checks use."""
+"""Faults of the credentials that the sites' checks and the guards use."""
 
+import random
 import ssl
 import time
 from collections.abc import Iterator
@@ -7,9 +8,11 @@ from contextlib import contextmanager
 
 import manual
 from application import WEB_PORT
-from installation import CONFIGURATION, DIRECTORY
+from commands import until
+from guards import GUARD, keys_in_etcd, until_guarded
+from installation import CONFIGURATION, DIRECTORY, WORKSPACE
 from lab import Lab
-from layouts import WEB_SERVERS, WRITER
+from layouts import MONITOR, WEB_SERVERS, WRITER
 from postgresql import PSQL
 from protocols import serve_http
 
@@ -18,6 +21,15 @@ TLS_PORT = 8443
 X509_V_FLAG_NO_CHECK_TIME = 0x200000
 # A check that has never passed starts no failover, which would hide a wrong reaction.
 FIRST_PASS_TIME = 15
+MEMBER_FILES = f"{DIRECTORY}/etcd/server"
+# Signs the request on the standard input, with 75 s left. Only `openssl ca` takes a time of day.
+SIGN_BRIEFLY = f"""
+    cd $(mktemp -d); cat >request.pem; touch index; echo 01 >serial
+    printf '%s\\n' [ca] database=index serial=serial copy_extensions=copy policy=any [any] commonName=supplied >conf
+    openssl ca -batch -notext -config conf -name ca -md sha256 -outdir . -in request.pem \\
+        -cert {WORKSPACE}/authority/etcd-ca.pem -keyfile {WORKSPACE}/authority/etcd-ca.key \\
+        -startdate 200101000000Z -enddate $(date --utc --date='75 seconds' +%y%m%d%H%M%SZ)
+    """
 
 
 @contextmanager
@@ -75,3 +87,21 @@ def client_certificate_expired(lab: Lab) -> Iterator[None]:
     issue_client_certificate(lab, days=0)
     yield
     issue_client_certificate(lab, days=30)
+
+
+def members_renewed_late(lab: Lab, _: random.Random) -> None:
+    """The guard must stand down before the certificates of etcd's members expire, and vouch after their renewal."""
+    valid = {site: site.read(f"{MEMBER_FILES}.pem") for site in lab.sites}
+    for site in lab.sites:
+        name = f"-subj /CN=member -addext subjectAltName=IP:{site.node.address}"
+        request = site.shell(f"openssl req -new -key {MEMBER_FILES}.key {name}")
+        site.shell(f"cat >{MEMBER_FILES}.pem", stdin=lab.hosts[MONITOR].shell(SIGN_BRIEFLY, stdin=request))
+
+    # The guard has seen the earlier certificates, and would not ask again for ten minutes.
+    lab.hosts[WRITER].shell(f"systemctl restart {GUARD}")
+    until_guarded(lab)
+    until("the guard to stand down", lambda: "stood-down" in keys_in_etcd(lab), seconds=60, interval=2)
+
+    for site, certificate in valid.items():
+        site.shell(f"cat >{MEMBER_FILES}.pem", stdin=certificate)
+    until_guarded(lab)

@@ -154,6 +154,13 @@ def writer_overloaded(lab: Lab, server: Node = WRITER) -> AbstractContextManager
     return repeated(lab.hosts[server], lab.signal_server_command("STOP"), 0.8, lab.signal_server_command("CONT"), 0.2)
 
 
+def writer_host_overloaded(lab: Lab) -> AbstractContextManager[None]:
+    """The same for the server, the site and the member of etcd together."""
+    units = f"{lab.server_unit} pointsman pointsman-etcd"
+    stop, resume = (f"systemctl kill --signal={name} {units}" for name in ("STOP", "CONT"))
+    return repeated(lab.hosts[WRITER], stop, 0.8, resume, 0.2)
+
+
 def packets_lost(_: Lab) -> AbstractContextManager[None]:
     return network.lossy()
 

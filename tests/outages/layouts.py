@@ -62,6 +62,8 @@ class Layout(Enum):
     ONE_SITE = "one-site"
     THREE_SITES = "three-sites"
     TWO_DATA_CENTRES = "two-data-centres"
+    # The same, but each region's site runs on its database host.
+    THREE_HOSTS = "three-hosts"
 
     @property
     def sites(self) -> list[Node]:
@@ -72,7 +74,14 @@ class Layout(Enum):
                 return [LON1, Node("dxb1", Place.DUBAI, 3), Node("tor1", Place.TORONTO, 3)]
             case Layout.TWO_DATA_CENTRES:
                 return [Node("fra1", Place.EU_WEST, 3), Node("nyc1", Place.US_EAST, 3), LON1]
+            case Layout.THREE_HOSTS:
+                return [WRITER, STANDBY, LON1]
 
     @property
     def witness(self) -> Node | None:
-        return LON1 if self is Layout.TWO_DATA_CENTRES else None
+        return LON1 if self in WITH_WITNESS else None
+
+
+WITH_WITNESS = (Layout.TWO_DATA_CENTRES, Layout.THREE_HOSTS)
+# In these layouts, a fault of a database host is no fault of a site.
+SEPARATE_HOSTS = (Layout.ONE_SITE, Layout.THREE_SITES, Layout.TWO_DATA_CENTRES)

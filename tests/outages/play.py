@@ -1,6 +1,6 @@
 """Plays one trial. run.py starts it in new namespaces, which end all hosts and clients when it exits.
 
-Arguments: IMAGE LOGS SEED TRIAL LAYOUT judged|timed [PEER]
+Arguments: IMAGE LOGS SEED TRIAL LAYOUT judged|timed|paired [PEER]
 """
 
 import json
@@ -10,7 +10,7 @@ import pickle
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -22,6 +22,7 @@ import infrastructure
 import maintenance
 import meeting
 import network
+import pairs
 import patroni
 import proxies
 import real_clients
@@ -102,6 +103,8 @@ class Play:
             WebServer(it, self.system, trial.health, self.lab.failing_web_servers) for it in WEB_SERVERS
         ]
         self.pool: Pool | None = None
+        # Faults that last until the namespaces end.
+        self.unrepaired = ExitStack()
         self.roles_before: dict[str, Role] = {}
 
     def set_up(self) -> None:
@@ -241,6 +244,17 @@ class Play:
             end, ledger, rows = time.monotonic(), list(self.clients.ledger), self.rows()
             meeting.meet(logs, "measured")
         return Evidence(ledger, rows, list(self.pager.pages), [], bound, 0, fault=fault, repair=end, end=end)
+
+    def play_paired(self) -> Evidence:
+        """Nobody intervenes. The trial ends without a repair, which would take as long as the faults."""
+        self.lab.until_calm()
+        time.sleep(SETTLING_TIME)
+
+        logging.info("FAULT: %s", self.trial.scenario.name)
+        fault = time.monotonic()
+        self.unrepaired.enter_context(self.trial.scenario.fault(self.lab))
+        end, ledger = time.monotonic(), list(self.clients.ledger)
+        return Evidence(ledger, self.rows(), list(self.pager.pages), [], None, 0, fault=fault, repair=end, end=end)
 
     def play_failback(self, evidence: Evidence) -> Failback:
         """The clients keep their connections from the outage. After an election, the writer has no need to move."""
@@ -404,7 +418,10 @@ def prepare_namespaces() -> None:
 
 def main(image: str, directory: str, seed: str, name: str, layout: str, mode: str, peer: str | None = None) -> None:
     prepare_namespaces()
-    (trial,) = select(int(seed), [name], Layout(layout), peer)
+    if mode == "paired":
+        (trial,) = (it for it in pairs.paired_trials(["*"], int(seed)) if it.name == name)
+    else:
+        (trial,) = select(int(seed), [name], Layout(layout), peer)
     trial = replace(trial, is_timed=mode == "timed")
     logs = Path(directory)
     own = ProxyPlay if trial.scenario.proxies else Play
@@ -416,6 +433,8 @@ def main(image: str, directory: str, seed: str, name: str, layout: str, mode: st
         if trial.is_timed:
             evidence = play.play_timed(logs)
             verdict = Verdict({}, measure(evidence)) if peer else judge_timed(evidence)
+        elif trial.is_paired:
+            verdict = Verdict({}, measure(play.play_paired()))
         else:
             play.play_history()
             evidence = play.play_outage()

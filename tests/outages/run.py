@@ -21,6 +21,7 @@ from goals import GOALS, judge_goals, timed_trials
 from hosts import ENVIRONMENT, in_cgroup, mount_overlay, remove_cgroup
 from judge import Flag, Verdict
 from layouts import Layout
+from pairs import judge_pairs, paired_trials
 from play import PEERS, VERDICT_FILE
 from report import Result, WebsiteResult, report
 from scenarios import SYSTEMS
@@ -129,7 +130,7 @@ class Runner:
 
     def _play(self, trial: Trial) -> Result:
         logs = self._logs_of(trial)
-        mode = "timed" if trial.is_timed else "judged"
+        mode = "timed" if trial.is_timed else "paired" if trial.is_paired else "judged"
         arguments = [str(trial.seed), trial.name, trial.layout.value, mode, *([trial.peer] if trial.peer else [])]
         start_interval = TIMED_START_INTERVAL if trial.is_timed else START_INTERVAL
         result = Result(trial, self._play_in_namespaces("play.py", logs, arguments, start_interval), logs)
@@ -163,7 +164,7 @@ def matching_trials(arguments: argparse.Namespace, patterns: list[str]) -> list[
 
 
 def matching_websites(arguments: argparse.Namespace, patterns: list[str]) -> list[WebsiteScenario]:
-    needs_database = arguments.system or arguments.peer or arguments.goals
+    needs_database = arguments.system or arguments.peer or arguments.goals or arguments.pairs
     if needs_database or arguments.layout not in (None, WEBSITE_LAYOUT):
         return []
     return select_websites(patterns)
@@ -210,6 +211,7 @@ def main() -> None:
     parser.add_argument("--parallel", type=int, default=6, help="trials at a time")
     parser.add_argument("--peer", choices=list(PEERS), help="measures this program instead of Pointsman")
     parser.add_argument("--goals", type=int, default=0, help="measures each goal in this many trials instead")
+    parser.add_argument("--pairs", action="store_true", help="compares pairs of faults with Patroni instead")
     arguments = parser.parse_args()
     if arguments.parallel < 1:
         sys.exit("error: PARALLEL must be at least 1")
@@ -220,6 +222,10 @@ def main() -> None:
     goals = [it for it in GOALS if any(fnmatch(it.scenario, pattern) for pattern in patterns)]
     if arguments.goals:
         trials = timed_trials(goals, arguments.seed, arguments.goals)
+    elif arguments.pairs:
+        trials = paired_trials(patterns, arguments.seed)
+        if not trials:
+            sys.exit("error: no pair matches ONLY; a pair has a name such as `standby+writer~witness`")
     else:
         trials = choose_trials(arguments, patterns)
     websites = matching_websites(arguments, patterns)
@@ -245,6 +251,10 @@ def main() -> None:
     has_failed |= any(result.verdict.findings for result in website_results)
     if arguments.goals:
         table, are_met = judge_goals(goals, results)
+        print(f"\n{table}")
+        has_failed |= not are_met
+    if arguments.pairs:
+        table, are_met = judge_pairs(results)
         print(f"\n{table}")
         has_failed |= not are_met
     sys.exit(has_failed)

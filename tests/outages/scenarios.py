@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 import bundles
 import credentials
 import disks
+import double_faults
 import faults
 import guards
 import history
@@ -18,7 +19,7 @@ from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site,
 from guard_steps import Interruption
 from judge import Flag, Outcome
 from lab import Lab
-from layouts import Layout, Node, Place
+from layouts import SEPARATE_HOSTS, WITH_WITNESS, Layout, Node, Place
 from lived_in import LivedIn
 from mariadb import DefaultMariadb, Mariadb
 from patroni_clusters import PatroniClusters
@@ -49,7 +50,7 @@ class Scenario:
     # A regular expression that a page must match; None if nobody needs to be paged at once.
     cause: str | None = None
     # The seed chooses one layout, unless `in_each_layout` is set, and one health endpoint.
-    layouts: tuple[Layout, ...] = tuple(Layout)
+    layouts: tuple[Layout, ...] = SEPARATE_HOSTS
     in_each_layout: bool = False
     health: tuple[Health, ...] = (Health.WEB, Health.LOCAL_DATABASE)
     # Events that follow the seeded history, and a harmless fault that is already present when `fault` begins.
@@ -147,6 +148,23 @@ def lived_in(scenario: Scenario, *known: KnownFailure) -> Scenario:
         pool=True,
         is_sampled=False,
         known=known,
+    )
+
+
+def with_witness(name: str, fault: Fault, right: Outcome, cause: str | None = None) -> Scenario:
+    """Only with guards, and without the seeded history, because the faults take long already."""
+    return Scenario(name, fault, (right, None), cause, layouts=WITH_WITNESS, health=(Health.WEB,), has_history=False)
+
+
+def on_three_hosts(scenario: Scenario) -> Scenario:
+    guarded, _ = scenario.right
+    return replace(scenario, name=f"three-hosts-{scenario.name}", right=(guarded, None), layouts=(Layout.THREE_HOSTS,))
+
+
+def on_shared_disk(name: str, fault: Fault, before_boot: Callable[[Lab], None]) -> Scenario:
+    known = KnownFailure("the site on that disk reports its own state as a second incident", {Flag.NOT_ONE_INCIDENT})
+    return on_three_hosts(
+        Scenario(name, fault, FAIL_OVER, WRITER_CANNOT_COMMIT, before_boot=before_boot, known=(known,))
     )
 
 
@@ -506,6 +524,46 @@ SCENARIOS = [
             ),
         ),
     ),
+    with_witness(
+        "standby-region-then-witness", double_faults.one_after_another(Place.US_EAST, Place.LONDON), Outcome.STAY
+    ),
+    with_witness(
+        "witness-then-standby-region", double_faults.one_after_another(Place.LONDON, Place.US_EAST), Outcome.STAY
+    ),
+    with_witness("failover-then-witness", double_faults.witness_rebooted_after_failover, Outcome.MOVE),
+    replace(
+        with_witness(
+            "stood-down-then-cut-off",
+            double_faults.writer_region_cut_off_as_witness_returns,
+            Outcome.ASK,
+            "Its guard had stood down",
+        ),
+        during=double_faults.witness_away,
+    ),
+    replace(
+        with_witness("witness-back-then-power-cut", faults.writer_powered_off, Outcome.MOVE, WRITER_IS_SILENT),
+        after=(double_faults.witness_away_and_back,),
+    ),
+    replace(
+        with_witness("renewed-late-then-power-cut", faults.writer_powered_off, Outcome.MOVE, WRITER_IS_SILENT),
+        after=(credentials.members_renewed_late,),
+    ),
+    replace(
+        with_witness("primary-forced", double_faults.primary_forced, Outcome.MOVE, "--force-primary"), interrupts=True
+    ),
+    Scenario(
+        "guards-without-etcd",
+        briefly(35, double_faults.guards_without_etcd),
+        (Outcome.STAY_OR_MOVE, None),
+        "the guard cannot reach etcd",
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        interrupts=True,
+    ),
+    on_three_hosts(SWITCHOVER),
+    on_three_hosts(Scenario("power-cut", faults.writer_powered_off, FAIL_OVER, WRITER_IS_SILENT, fails_back=True)),
+    on_three_hosts(Scenario("overloaded", faults.writer_host_overloaded, STAY)),
+    on_shared_disk("disk-hangs", disks.shared_disk_hangs, disks.intercept_fsync),
+    on_shared_disk("disk-full", disks.shared_disk_full, disks.mount_small_shared_disk),
     # The standby beside the writer has commits that the other region lacks, and only an operator may give those up.
     host_power_cut(PostgresqlPairs, (Outcome.ASK, Outcome.ASK)),
     region_power_cut(PostgresqlPairs, FAIL_OVER),
@@ -582,4 +640,7 @@ COMPARED = {
     "daemon-starved",
     "writer-region-power-cut",
     "link-between-regions",
+    "standby-region-then-witness",
+    "witness-then-standby-region",
+    "failover-then-witness",
 }

@@ -2,7 +2,7 @@
 
 import unittest
 
-from layouts import Layout
+from layouts import SEPARATE_HOSTS, Layout
 from lived_in import LivedIn
 from scenarios import SYSTEMS
 from trials import Trial, sample, select
@@ -16,7 +16,7 @@ class SampleTest(unittest.TestCase):
     def test_each_run_has_each_system(self) -> None:
         sampled = set(SYSTEMS) - {LivedIn.name}
         for seed in range(20):
-            for layout in [None, *Layout]:
+            for layout in [None, *SEPARATE_HOSTS]:
                 self.assertEqual({it.scenario.system.name for it in default_run(seed, layout)}, sampled)
 
     def test_four_consecutive_seeds_cover_all_trials(self) -> None:

@@ -12,7 +12,7 @@ from postgresql import Postgresql
 from scenarios import COMPARED, SCENARIOS, KnownFailure, Scenario
 
 # How many trials fit into an hour, besides those of the scenarios that are in every run.
-SAMPLED_TRIALS = 34
+SAMPLED_TRIALS = 37
 
 
 @dataclass(frozen=True)
@@ -28,6 +28,8 @@ class Trial:
     peer: str | None = None
     # True if the trial only measures the outage, for goals.py. All such trials have the same installation.
     is_timed: bool = False
+    # True for a trial of pairs.py, which has no history, no operator and no repair.
+    is_paired: bool = False
 
     @property
     def name(self) -> str:
@@ -35,11 +37,11 @@ class Trial:
 
     @property
     def health(self) -> Health:
-        return Health.WEB if self.is_timed else self.choices("health").choice(self.scenario.health)
+        return Health.WEB if self.is_timed or self.is_paired else self.choices("health").choice(self.scenario.health)
 
     @property
     def events(self) -> list[history.Event]:
-        if self.peer or self.scenario.proxies or self.is_timed:
+        if self.peer or self.scenario.proxies or self.is_timed or self.is_paired:
             return []
         # The seeded events concern the sites, so other database systems would show nothing new.
         if self.scenario.system is not Postgresql or not self.scenario.has_history:
