@@ -85,14 +85,14 @@ failovers:
 # Outages and evacuations with many services, as root. See docs/development/performance.md.
 fleet:
 	$(if $(BINARY),,cargo build --locked --release --bin pointsman)
-	unshare --net sh -c 'ip link set lo up && exec /usr/bin/python3 -Bu benches/fleet/fleet.py \
+	unshare --net sh -c 'ip link set lo up && exec python3 -Bu benches/fleet/fleet.py \
 	    $(or $(BINARY),$(TARGET_DIR)/release/pointsman) $(or $(ARGS),outages)'
 
 # Plays outages against the package, on hosts with a running systemd. Needs root, and installs its tools. It takes
 # BINARY, EARLIER, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL, PEER, GOALS and PAIRS; see docs/development/outages.md.
 outages:
 	$(if $(BINARY),,cargo build --locked --bin pointsman $(if $(GOALS),--release))
-	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/run.py --root "$$root" \
+	root=$$(tests/outages/make-root.sh) && exec python3 -B tests/outages/run.py --root "$$root" \
 	    --binary $(or $(BINARY),$(TARGET_DIR)/$(if $(GOALS),release,debug)/pointsman) \
 	    --logs $(TARGET_DIR)/outages --seed $(SEED) $(addprefix --goals=,$(GOALS)) \
 	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL)) \
@@ -102,7 +102,7 @@ outages:
 # takes BINARY, WITHOUT, LAYOUT, PARALLEL and PEER; see docs/development/chaos.md.
 chaos:
 	$(if $(BINARY),,cargo build --locked --bin pointsman)
-	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/chaos.py --root "$$root" \
+	root=$$(tests/outages/make-root.sh) && exec python3 -B tests/outages/chaos.py --root "$$root" \
 	    --binary $(or $(BINARY),$(TARGET_DIR)/debug/pointsman) --logs $(TARGET_DIR)/chaos --seed $(SEED) \
 	    --without '$(WITHOUT)' $(addprefix --minutes=,$(MINUTES)) $(addprefix --layout=,$(LAYOUT)) \
 	    $(addprefix --parallel=,$(PARALLEL)) $(addprefix --peer=,$(PEER))
@@ -125,24 +125,24 @@ check-oldest-rust:
 
 # Checks the formatting, the lints and the types of the status page and the beacon. Needs npm; building Pointsman does not.
 lint-page:
-	cd crates/daemon/admin/src/page && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off
-	cd config/beacon && npx --yes @biomejs/biome@2.6.11 ci --error-on-warnings --colors=off --indent-style=space --line-width=120
-	cd crates/daemon/admin/src/page && npx --yes --package typescript@5.9.3 tsc
+	cd crates/daemon/admin/src/page && npx --yes @biomejs/biome@2.6.13 ci --error-on-warnings --colors=off
+	cd config/beacon && npx --yes @biomejs/biome@2.6.13 ci --error-on-warnings --colors=off --indent-style=space --line-width=120
+	cd crates/daemon/admin/src/page && npx --yes --package typescript@7.1.2 tsc
 
 # Checks the formatting, the lints and the types of the Python scripts, and runs their unit tests.
 LINTERS = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/linters
 PYTHON_SOURCES = benches/fleet config/kafka-agent.py deploy/release tests/changed tests/cloudnative-pg tests/containers \
     tests/outages tests/test_long.py
 lint-python:
-	test -x $(LINTERS)/bin/pip || /usr/bin/python3 -m venv $(LINTERS)
-	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0 confluent-kafka==2.16.2 sqlalchemy==2.0.40
+	test "$$($(LINTERS)/bin/python -V 2>&1)" = "$$(python3 -V)" || python3 -m venv --clear $(LINTERS)
+	$(LINTERS)/bin/pip install -q ruff==0.17.9 mypy==2.5.0 confluent-kafka==2.16.2 sqlalchemy==2.0.40
 	$(LINTERS)/bin/ruff format --config deploy/release/ruff.toml --no-cache --check $(PYTHON_SOURCES)
 	$(LINTERS)/bin/ruff check --config deploy/release/ruff.toml --no-cache $(PYTHON_SOURCES)
 	$(LINTERS)/bin/mypy --cache-dir=/dev/null --strict $(PYTHON_SOURCES)
-	/usr/bin/python3 -B -m unittest discover --quiet --start-directory tests/outages
-	/usr/bin/python3 -B -m unittest discover --quiet --start-directory tests/changed
-	/usr/bin/python3 -B -m unittest discover --quiet --start-directory deploy/release
-	/usr/bin/python3 -B -m unittest --quiet tests/test_long.py
+	python3 -B -m unittest discover --quiet --start-directory tests/outages
+	python3 -B -m unittest discover --quiet --start-directory tests/changed
+	python3 -B -m unittest discover --quiet --start-directory deploy/release
+	python3 -B -m unittest --quiet tests/test_long.py
 
 lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh

@@ -5,7 +5,7 @@
     python3 kafka-agent.py 127.0.0.1:9092 pointsman.calls http://127.0.0.1:2379
     pointsman agent test --bus bus.yaml
 
-It needs Python 3.11 and GNU `timeout`. Restart it after you add partitions. For production, add TLS, logins and
+It needs Python 3.15 and GNU `timeout`. Restart it after you add partitions. For production, add TLS, logins and
 further etcd endpoints. docs/reference/agents.md describes the protocol.
 """
 

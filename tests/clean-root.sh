@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs `make test` on the last commit, in a new Debian root that has only what the README requires: a C compiler,
-# make and Rust. A machine that has been in use hides packages that tests/install-tools.sh forgets. Afterwards, it checks
+# make, Rust and Python. A machine that has been in use hides packages that tests/install-tools.sh forgets. Afterwards, it checks
 # that the root would start nothing at boot that it did not start before.
 #
 #   tests/clean-root.sh             makes a root, and removes it if the tests pass
@@ -8,7 +8,7 @@
 #   DEBIAN=13                       the release of Debian: 12 (the default) or 13
 #   ONLY="patroni cluster"          installs and runs only these areas
 #
-# It needs root, debootstrap and 15 GB. The root uses this machine's Rust toolchain, mirror, resolvers and proxy settings.
+# It needs root, debootstrap and 15 GB. The root uses this machine's Rust, Python, mirror, resolvers and proxy settings.
 set -eu
 cd "$(dirname "$0")/.."
 release=${DEBIAN:-12}
@@ -28,6 +28,7 @@ rust=$(rustc --print sysroot) || {
     echo "tests: rustc is not in PATH; with sudo, run \`sudo env PATH=\"\$PATH\" HOME=\"\$HOME\" make test-clean\`" >&2
     exit 2
 }
+python=$(python3 -c 'import sys; print(sys.base_prefix)')
 root=$(realpath "${1:-$(mktemp -d /var/tmp/pointsman-root.XXXXXX)}")
 
 # Lists the root's enabled units and init scripts, its jobs of cron, its PostgreSQL clusters, and the places of the
@@ -58,7 +59,7 @@ if [ ! -e "$root/complete" ]; then
     cp -RL /usr/local/share/ca-certificates/. "$root/usr/local/share/ca-certificates"
     chroot "$root" update-ca-certificates >/dev/null
     printf '127.0.0.1 localhost %s\n::1 localhost\n' "$(hostname)" >"$root/etc/hosts"
-    mkdir -p "$root/opt/rust" "$root/pointsman" "$root/host"
+    mkdir -p "$root/opt/rust" "$root/opt/python" "$root/pointsman" "$root/host"
     list_boot_files >"$root/boot-files"
     echo "$release" >"$root/complete"
 elif [ "$(cat "$root/complete")" != "$release" ]; then
@@ -71,9 +72,10 @@ git archive HEAD | tar -x -C "$root/pointsman"
 # A process in a chroot may not create user namespaces, so this uses pivot_root. The mounts end with the namespace.
 # shellcheck disable=SC2016 # expanded by the inner shell
 enter='
-root=$1 rust=$2 only=$3
+root=$1 rust=$2 python=$3 only=$4
 mount --bind "$root" "$root"
 mount --bind -o ro "$rust" "$root/opt/rust"
+mount --bind -o ro "$python" "$root/opt/python"
 mount --rbind /dev "$root/dev"
 mount --rbind /sys "$root/sys"
 mount -t proc proc "$root/proc"
@@ -83,10 +85,10 @@ umount -l /host
 cd /pointsman
 make test ONLY="$only"'
 status=0
-env -i HOME=/root LANG=C.UTF-8 PATH=/opt/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+env -i HOME=/root LANG=C.UTF-8 LD_LIBRARY_PATH=/opt/python/lib PATH=/opt/rust/bin:/opt/python/bin:/usr/sbin:/usr/bin:/sbin:/bin \
     ${PROPTEST_RNG_SEED:+"PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"} \
     ${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"} \
-    unshare --mount --pid --fork --kill-child sh -eu -c "$enter" sh "$root" "$rust" "${ONLY:-}" || status=1
+    unshare --mount --pid --fork --kill-child sh -eu -c "$enter" sh "$root" "$rust" "$python" "${ONLY:-}" || status=1
 
 if list_boot_files | diff "$root/boot-files" - >&2; then
     echo "tests: \`make test\` has enabled no service and no job"

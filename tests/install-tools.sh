@@ -271,7 +271,7 @@ fetch_python() {
         return
     fi
     echo "tests: fetching $name"
-    if /usr/bin/python3 -m venv --clear "$venv" && "$venv/bin/pip" install -q --no-compile "$@"; then
+    if python3 -m venv --clear "$venv" && "$venv/bin/pip" install -q --no-compile "$@"; then
         touch "$venv/complete"
     else
         echo "tests: $name could not be fetched; the tests that need it will fail"

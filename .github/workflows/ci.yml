@@ -18,13 +18,13 @@ jobs:
     timeout-minutes: 90
     # The tests install Debian 12's servers, and create network namespaces, mounts and control groups.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size=8g
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: ./.github/actions/prepare
       - run: rustup component add clippy rustfmt
       - run: .ci/run

@@ -18,7 +18,7 @@ jobs:
       contents: read
     # The program and the image get Debian 12's C library. The demo in the image needs namespaces and mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

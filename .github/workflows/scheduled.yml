@@ -72,7 +72,7 @@ jobs:
             make: test-long PART=containers
     # The tests install Debian 12's servers, and create network namespaces, mounts and control groups.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size=8g
       volumes:
         # `make outages` mounts overlays here. Their upper directory cannot be on the container's own overlay.

@@ -107,6 +107,6 @@ class Web:
             elif head[:2] == ["post", "/chat"]:
                 self.chat.append(json.loads(body)["text"])
             writer.write(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\n{}")
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             pass  # A test of the connection, or a site that was killed.
         writer.close()

@@ -347,7 +347,7 @@ fn latency(options: &Options) {
                     // the second after it.
                     marks.push(stolen());
                     let windows = marks.windows(4).step_by(2);
-                    for (pair, mark) in all.chunks_exact(2).zip(windows) {
+                    for (pair, mark) in all.as_chunks::<2>().0.iter().zip(windows) {
                         pairs += 1;
                         let [first, second] = [&pair[0], &pair[1]].map(|of| of.percentile(0.999));
                         if mark[0] == mark[3] {

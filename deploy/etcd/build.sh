@@ -9,7 +9,7 @@ mkdir -p "${1:?name a directory for the result}"
 out=$(cd "$1" && pwd)
 cd "$(dirname "$0")"
 
-# From 1.21 on, Go fetches and verifies the version that go.mod needs. Debian 12 has 1.19.
+# Any Go that knows this variable fetches and verifies the version that go.mod needs. Debian 12's does not.
 has_go() {
     [ -n "$(go env GOTOOLCHAIN 2>/dev/null)" ]
 }
@@ -19,7 +19,7 @@ if ! has_go && command -v micromamba >/dev/null; then
     micromamba create -y -q -p "$fetched" --override-channels -c conda-forge go-nocgo
 fi
 has_go || {
-    echo "etcd: the build needs Go 1.21 or later (https://go.dev/dl), or micromamba to fetch that" >&2
+    echo "etcd: the build needs Go 1.27 (https://go.dev/dl), or micromamba to fetch that" >&2
     exit 2
 }
 

@@ -1,7 +1,7 @@
 // The etcd that Pointsman ships. See build.sh, and docs/development/releasing.md.
 module pointsman/etcd
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

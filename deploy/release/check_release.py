@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Verifies the checksums of a release, and runs the demo with the programs in its archive, package and image."""
 
 import argparse

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Fails unless a tag names the version that the sources have. See docs/development/releasing.md."""
 
 import argparse

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Builds the artefacts of a release from a program that is already compiled. See docs/development/releasing.md."""
 
 import argparse

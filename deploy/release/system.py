@@ -75,12 +75,12 @@ class Package:
     source_version: str
 
     @staticmethod
-    def named(name: str) -> "Package":
+    def named(name: str) -> Package:
         fields = "${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}"
         return Package(*run("dpkg-query", "--show", "--showformat", fields, name).split())
 
     @staticmethod
-    def owning(file: Path) -> "Package":
+    def owning(file: Path) -> Package:
         # dpkg knows a file under /lib or under /usr/lib, although these are one directory.
         pattern = "*" + str(file.resolve()).removeprefix("/usr")
         return Package.named(run("dpkg-query", "--search", pattern).split(": ")[0])

@@ -145,7 +145,7 @@ fn authorization(remote: &Remote) -> Result<Option<HeaderValue>, Exit> {
         }
     };
 
-    let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+    let header = HeaderValue::from_bytes(format!("Bearer {}", token.trim()).as_bytes());
     header
         .map(Some)
         .map_err(|_| Exit::Missing(format!("{place} must contain only the token")))

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Runs the tests of the areas that a change touches. See docs/development/testing.md."""
 
 import argparse

@@ -13,6 +13,7 @@ pub fn install(data: &Path) {
     ];
     assert!(
         Command::new("cc")
+            .arg("-std=gnu2x")
             .args(options)
             .arg(data.join(LIBRARY))
             .status()

@@ -82,7 +82,9 @@ impl Sentinel {
         let text = self.run("SENTINEL MASTERS");
         let lines: Vec<&str> = text.split('\n').collect();
         lines
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .map(|pair| (pair[0].to_owned(), pair[1].to_owned()))
             .collect()
     }

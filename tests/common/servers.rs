@@ -182,7 +182,7 @@ pub fn certificates_by(
 
 /// A TLS acceptor that shows a certificate.
 pub fn acceptor(server: &(PathBuf, PathBuf)) -> tokio_rustls::TlsAcceptor {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(pointsman_io::crypto_provider());
     let certificate = CertificateDer::from_pem_file(&server.0).unwrap();
     let key = PrivateKeyDer::from_pem_file(&server.1).unwrap();
     let config = ServerConfig::builder_with_provider(provider)

@@ -22,4 +22,4 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/pointsman-tests
 env -i PATH="$cache/conda-helm/bin:$cache/conda-kubelet/bin:/usr/sbin:/usr/bin:/sbin:/bin" HOME="$scratch" \
     SCRATCH="$scratch" BINARY="$POINTSMAN_TEST_BINARY" HELM_3="$cache/conda-kubelet/bin/helm" \
     unshare --net --mount --pid --ipc --uts --fork --kill-child --mount-proc \
-    sh -c '/usr/bin/python3 -B tests/containers/try_containers.py "$@" || exit' sh "$@"
+    sh -c 'python3 -B tests/containers/try_containers.py "$@" || exit' sh "$@"

@@ -94,7 +94,7 @@ def order_by_name(web_servers: list[WebServer], order: int) -> Node | None:
             with closing(HTTPConnection(address, WEB_PORT, timeout=TIMEOUT)) as http:
                 http.request("POST", "/orders", str(order))
                 status = http.getresponse().status
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
     web_server = next(it for it in web_servers if it.node.address == address)
     return web_server.receipts[order] if status == HTTPStatus.OK else None

@@ -40,7 +40,7 @@ def get(source: Node, http: HTTPConnection, path: str) -> bytes:
             http.request("GET", path)
             response = http.getresponse()
             body = response.read()
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         http.close()
         return b""
     return body if response.status == HTTPStatus.OK else b""

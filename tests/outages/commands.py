@@ -6,10 +6,8 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-T = TypeVar("T")
 
 
 class StepError(Exception):
@@ -47,6 +45,6 @@ def expect(what: str, condition: object) -> None:
         raise StepError(f"expected {what}")
 
 
-def in_parallel(action: Callable[[T], object], items: list[T]) -> None:
+def in_parallel[T](action: Callable[[T], object], items: list[T]) -> None:
     with ThreadPoolExecutor(len(items)) as pool:
         list(pool.map(action, items))

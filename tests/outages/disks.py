@@ -23,7 +23,9 @@ STATE_DIRECTORY = "/var/lib/private/pointsman"
 def intercept_fsync(lab: Lab) -> None:
     library = "/usr/local/lib/hanging_disk.so"
     for host in [*lab.system.server_hosts, *lab.sites]:
-        run("cc", "-shared", "-fPIC", "-o", host.path(library), Path(__file__).with_name("hanging_disk.c"))
+        run(
+            "cc", "-std=gnu2x", "-shared", "-fPIC", "-o", host.path(library), Path(__file__).with_name("hanging_disk.c")
+        )
         host.write("/etc/ld.so.preload", f"{library}\n")
 
 

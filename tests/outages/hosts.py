@@ -137,6 +137,6 @@ class Host:
     def _enter(self) -> list[str]:
         try:
             systemd = min(map(int, (self._group / "payload/init.scope/cgroup.procs").read_text().split()))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise StepError(f"{self.node.name} is not running") from None
         return ["nsenter", f"--target={systemd}", "--all", "env", "-i", *ENVIRONMENT]

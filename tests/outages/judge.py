@@ -116,7 +116,7 @@ class Verdict:
     # None if the scenario could not be played to its end.
     measurements: Measurements | None = None
 
-    def with_findings(self, later: dict[Flag, str]) -> "Verdict":
+    def with_findings(self, later: dict[Flag, str]) -> Verdict:
         """Keeps the first finding of each flag."""
         return replace(self, findings=later | self.findings)
 

@@ -7,10 +7,10 @@ exec 3>&1 1>&2
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 TMPDIR=/tmp PATH="$PATH:/usr/sbin:/sbin"
 [ "$(id -u)" = 0 ] || { echo "outages: run this as root"; exit 2; }
 
-for program in debootstrap dh ip systemd-nspawn /usr/bin/python3; do
+for program in debootstrap dh ip systemd-nspawn; do
     command -v $program >/dev/null && continue
     apt-get update -qq
-    apt-get install -y -qq --no-install-recommends debootstrap debhelper iproute2 systemd-container python3
+    apt-get install -y -qq --no-install-recommends debootstrap debhelper iproute2 systemd-container
 done
 
 in_root() {

@@ -40,7 +40,7 @@ class Loss:
         first, *others = (PLACES[it] for it in self.hosts)
         return link_cut(first, *others) if others else powered_off(first)
 
-    def includes(self, other: "Loss") -> bool:
+    def includes(self, other: Loss) -> bool:
         """A lost host has no links that could still be cut."""
         return len(self.hosts) == 1 and self.hosts[0] in other.hosts
 

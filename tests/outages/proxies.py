@@ -96,7 +96,7 @@ def get(server: Node, port: int, path: str, timeout: float | None) -> bool:
         with network.inside(OFFICE), closing(HTTPConnection(server.address, port, timeout=timeout)) as http:
             http.request("GET", path)
             return http.getresponse().status == HTTPStatus.OK
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
 
 

@@ -39,7 +39,7 @@ class KeptConnection:
                 http.request("POST", "/orders", str(order))
                 response = http.getresponse()
                 response.read()
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             self._http = None
             return None
         web_server = next(it for it in self._web_servers if it.node.address == http.host)

@@ -84,7 +84,7 @@ def table(results: list[Result]) -> str:
 
 def aligned(rows: list[list[str]]) -> str:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, cells, widths)).rstrip() for cells in rows)
+    return "\n".join("  ".join(map(str.ljust, cells, widths, strict=True)).rstrip() for cells in rows)
 
 
 def details(result: Result) -> str:

@@ -27,7 +27,7 @@ def succeeds(source: Node, target: Node, port: int, path: str, body: str, timeou
         with network.inside(source), closing(HTTPConnection(target.address, port, timeout=timeout)) as http:
             http.request("POST", path, body)
             return http.getresponse().status == HTTPStatus.OK
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
 
 

@@ -22,10 +22,10 @@ class Period:
     began: float
     ended: float
 
-    def overlaps(self, other: "Period") -> bool:
+    def overlaps(self, other: Period) -> bool:
         return self.began < other.ended and other.began < self.ended
 
-    def contains(self, other: "Period") -> bool:
+    def contains(self, other: Period) -> bool:
         return self.began <= other.began and other.ended <= self.ended
 
 

@@ -120,7 +120,7 @@ impl Run {
     fn claim_round(&self) -> bool {
         let take_one = |left: u64| left.checked_sub(1);
         self.rounds_left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, take_one)
             .is_ok()
     }
 

@@ -1,6 +1,6 @@
 module pointsman.test/spanner
 
-go 1.24
+go 1.27.0
 
 require (
 	cloud.google.com/go/spanner v1.76.1

@@ -33,7 +33,7 @@ impl Agent {
     }
 
     fn example(directory: &Path, address: SocketAddr) -> Self {
-        let mut python = Command::new("/usr/bin/python3");
+        let mut python = Command::new("python3");
         python.arg(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("config/agent.py"));
         python
             .arg(address.port().to_string())

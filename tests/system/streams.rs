@@ -158,7 +158,7 @@ impl Pki {
     fn client(&self, protocol: &str) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(self.certificate()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pointsman_io::crypto_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()

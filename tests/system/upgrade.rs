@@ -100,7 +100,7 @@ fn connections(site: &Deployment) -> Vec<Connects> {
     let ca = CertificateDer::from_pem_file(site.daemon.directory().join("ca.pem")).unwrap();
     roots.add(ca).unwrap();
     let trust = move |protocol: &str| {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pointsman_io::crypto_provider());
         let config = ClientConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions().unwrap();
         let mut config = config

@@ -12,8 +12,8 @@ runs:
     - name: Install Python
       shell: bash
       run: |
-        apt-get update -qq
-        apt-get install -y -qq python3-venv
+        micromamba create -y -q -p /opt/python --override-channels -c conda-forge "python=$(cat .python-version)" pip
+        echo /opt/python/bin >>"$GITHUB_PATH"
     # The checkout belongs to the runner's user. Without this, `pointsman --version` would not name the commit.
     - name: Let root use Git in the checkout
       shell: bash

@@ -198,7 +198,7 @@ fn tls(files: PemFiles) -> Result<Arc<ServerConfig>, String> {
             pointsman_serve::renew(Arc::clone(&again)).await;
         }
     });
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(pointsman_io::crypto_provider());
     let builder = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|why| format!("cannot set up TLS: {why}"))?;

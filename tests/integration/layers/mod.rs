@@ -51,7 +51,7 @@ const EFFECTS: [&str; 8] = [
     "UdpSocket",
     "TcpStream",
     "Rng::new",
-    "Zoned::now",
+    "ZonedDateTime::now",
 ];
 
 /// The directory of each crate, by its name.

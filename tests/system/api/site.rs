@@ -196,7 +196,7 @@ api:
     pub fn connect_to(&self, address: &str, identity: Option<&str>) -> Client {
         let mut roots = RootCertStore::empty();
         roots.add(self.ca.der().clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pointsman_io::crypto_provider());
         let config =
             ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.unwrap().with_root_certificates(roots);

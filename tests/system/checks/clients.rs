@@ -170,7 +170,7 @@ async fn connect(client: &str, address: &HostPort, files: &TrustFiles) {
 
 /// It shows even certificates that rustls cannot read.
 fn acceptor(made: &Made) -> TlsAcceptor {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(pointsman_io::crypto_provider());
     let key = provider
         .key_provider
         .load_private_key(PrivateKeyDer::from_pem_file(&made.server.1).unwrap());

@@ -285,7 +285,7 @@ fn in_days(days: i64) -> (i32, u8, u8) {
         reason = "certificates end on the real calendar"
     )]
     let date = (jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24 * days))
-        .to_zoned(jiff::tz::TimeZone::UTC)
+        .to_zoned_datetime(jiff::tz::TimeZone::UTC)
         .date();
     (
         date.year().into(),
@@ -409,7 +409,7 @@ async fn http_judges_the_status() {
                 let host = headers[header::HOST].to_str().unwrap().to_owned();
                 let fine = host == "shop.example.com"
                     && headers["x-token"] == "s3cret"
-                    && headers["x-plain"] == "yes";
+                    && headers["x-plain"].as_bytes() == "Zürich".as_bytes();
                 if fine {
                     StatusCode::NO_CONTENT
                 } else {
@@ -490,7 +490,10 @@ async fn http_judges_the_status() {
     std::fs::write(&token, "s3cret\n").unwrap();
     let headers = [
         secret,
-        ("x-plain".to_owned(), HeaderValue::Plain("yes".to_owned())),
+        (
+            "x-plain".to_owned(),
+            HeaderValue::Plain("Zürich".to_owned()),
+        ),
         (
             "host".to_owned(),
             HeaderValue::Plain("shop.example.com".to_owned()),

@@ -87,7 +87,7 @@ impl Keycloak {
     }
 
     async fn change(&self, method: Method, path: &str, body: Value) {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = pointsman_io::crypto_provider().install_default();
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let login = client
             .post(format!(

@@ -63,7 +63,7 @@ fn secured(
     roots
         .add(CertificateDer::from_pem_file(daemon.directory().join("server.pem")).unwrap())
         .unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(pointsman_io::crypto_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
         .unwrap()

@@ -27,7 +27,7 @@ pub struct Calendar {
 impl Calendar {
     /// The first time after a moment; `None` if there is none within years.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
-        let first = after.to_zoned(self.zone.clone()).date();
+        let first = after.to_zoned_datetime(self.zone.clone()).date();
         let dates =
             std::iter::successors(Some(first), |date| date.tomorrow().ok()).take(DAYS_AHEAD_MAX);
         for date in dates.filter(|date| self.has(*date)) {
@@ -36,7 +36,7 @@ impl Calendar {
                 // time runs only once.
                 Some(
                     date.to_datetime(*time)
-                        .to_zoned(self.zone.clone())
+                        .to_zoned_datetime(self.zone.clone())
                         .ok()?
                         .timestamp(),
                 )

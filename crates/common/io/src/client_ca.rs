@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use pointsman_base::Timestamp;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -43,7 +42,7 @@ impl ClientCa {
                 .map_err(|why| fail(tls_errors::describe(&why)))?;
         }
 
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
         verifier.map(Self).map_err(|why| fail(why.to_string()))
@@ -97,7 +96,7 @@ pub fn https_config(
     certificate: Arc<Certificate>,
     clients: Option<&ClientCa>,
 ) -> Arc<ServerConfig> {
-    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ServerConfig::builder_with_provider(Arc::new(crate::crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions");
     let builder = match clients {

@@ -24,9 +24,9 @@ pub(crate) async fn for_client(
         reqwest::Proxy::custom(move |url| Some(format!("http://{}", own.proxy_for(url)?.address)));
     let login = authorization(proxy, deadline).await?;
     Ok(Some(match login {
-        Some(login) => {
-            custom.custom_http_auth(HeaderValue::from_str(&login).expect("base64 is printable"))
-        }
+        Some(login) => custom.custom_http_auth(
+            HeaderValue::from_bytes(login.as_bytes()).expect("base64 is printable"),
+        ),
         None => custom,
     }))
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use pointsman_base::{Mono, Timestamp};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -173,7 +172,7 @@ impl Trust {
         identity: Option<CertifiedKey>,
         verification: Verification,
     ) -> Result<Self, String> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let algorithms = provider.signature_verification_algorithms;
         let verifier = match trusted {
             _ if verification == Verification::Nothing => {
@@ -272,7 +271,7 @@ pub(super) fn certified(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, rustls::Error> {
-    let provider = ring::default_provider();
+    let provider = crate::crypto_provider();
     let first_version = chain
         .first()
         .and_then(|own| Some(key_of_first_version(own)?.to_vec()));

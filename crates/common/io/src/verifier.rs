@@ -388,7 +388,6 @@ fn common_name_matches(common: &str, name: &ServerName<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
-    use rustls::crypto::ring;
 
     use super::*;
 
@@ -423,7 +422,7 @@ mod tests {
         name: &str,
         year: u64,
     ) -> String {
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::crypto_provider().signature_verification_algorithms;
         let verifier = Verifier::new(vec![trusted.clone()], algorithms, verification).unwrap();
         let name = ServerName::try_from(name).unwrap();
         let mid_year = (year - 1970) * 31_556_952 + 15_000_000;

@@ -234,7 +234,7 @@ pub async fn client(
 }
 
 fn bare_tls() -> Result<rustls::ClientConfig, Failure> {
-    let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+    let provider = std::sync::Arc::new(crate::crypto_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|why| Failure::unmeasured(format!("cannot prepare TLS: {why}")))?;

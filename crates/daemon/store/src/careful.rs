@@ -12,7 +12,7 @@
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// A file, with its unsynced writes. Clones share both.
 #[derive(Clone, Debug)]
@@ -70,8 +70,8 @@ impl RecoverableFile {
     }
 
     /// Remembers an error that the system reports.
-    fn record_error<T>(&self, done: io::Result<T>) -> io::Result<T> {
-        done.inspect_err(|why| {
+    fn record_error<T>(&self, done: Result<T, BackendError>) -> io::Result<T> {
+        done.map_err(io::Error::from).inspect_err(|why| {
             let copy = || io::Error::new(why.kind(), why.to_string());
             let why = why
                 .raw_os_error()
@@ -87,21 +87,21 @@ impl RecoverableFile {
 }
 
 impl StorageBackend for RecoverableFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.inner.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.record_error(self.inner.set_len(len))?;
         self.lock().changes.push(Change::SetLen(len));
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let synced = self.record_error(self.inner.sync_data());
         let mut unsynced = self.lock();
         match synced {
@@ -110,15 +110,15 @@ impl StorageBackend for RecoverableFile {
                 unsynced.changes.clear();
                 Ok(())
             }
-            Ok(()) => Err(io::Error::other("an earlier sync has failed")),
+            Ok(()) => Err(io::Error::other("an earlier sync has failed").into()),
             Err(why) => {
                 unsynced.suspect = true;
-                Err(why)
+                Err(why.into())
             }
         }
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.record_error(self.inner.write(offset, data))?;
         self.lock()
             .changes

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// Size of the pieces in which changes are kept, in bytes.
 const CHUNK: u64 = 4096;
@@ -72,17 +72,17 @@ fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize, us
 }
 
 impl<B: StorageBackend> StorageBackend for Overlay<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.lock().len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let above = self.lock();
         if offset
             .checked_add(out.len() as u64)
             .is_none_or(|end| end > above.len)
         {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
 
         for (number, inside, at, len) in parts(offset, out.len()) {
@@ -93,7 +93,7 @@ impl<B: StorageBackend> StorageBackend for Overlay<B> {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut above = self.lock();
         if len < above.len {
             above.below_len = above.below_len.min(len);
@@ -109,11 +109,11 @@ impl<B: StorageBackend> StorageBackend for Overlay<B> {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut above = self.lock();
         for (number, inside, at, len) in parts(offset, data.len()) {
             let mut chunk = self.chunk(&above, number)?;

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 
+use redb::backends::FileBackend;
 use redb::{
     Database, Key, ReadTransaction, ReadableTable, TableDefinition, TableError, Value,
     WriteTransaction,
@@ -16,7 +17,7 @@ use super::tables::{CLOSED, HELD, JOURNAL, META, STATE, THREADS};
 pub(super) fn write(source: &ReadTransaction, file: File) -> Result<(), Fault> {
     let created = Database::builder()
         .set_cache_size(CACHE_BYTES)
-        .create_file(file);
+        .create_with_backend(FileBackend::new(file));
     let database =
         created.map_err(|why| Fault::Unreadable(format!("its copy cannot be created: {why}")))?;
     let target = database.begin_write()?;

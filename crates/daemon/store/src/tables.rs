@@ -173,6 +173,8 @@ impl<'t> Tables<'t> {
     }
 
     pub fn open(transaction: &'t WriteTransaction, limits: Limits) -> Result<Self, Fault> {
+        open_each_alone(transaction)?;
+
         let heading = transaction.open_table(META)?;
         let meta = match heading.get(META_KEY)? {
             Some(row) => Meta::read(row.value().0, row.value().1)?,
@@ -424,7 +426,7 @@ impl<'t> Tables<'t> {
     fn drop_from(&mut self, thread: u64, index: u64) -> Result<(), Fault> {
         let range = (thread, index)..=(thread, u64::MAX);
         let mut dropped = Vec::new();
-        for row in self.threads.extract_from_if(range, |_, ()| true)? {
+        for row in self.threads.extract_if(range, |_, ()| true)? {
             dropped.push(row?.0.value().1);
         }
         dropped
@@ -453,6 +455,17 @@ impl<'t> Tables<'t> {
 
         Ok(())
     }
+}
+
+/// redb panics if the definition of a table is damaged. A table that is open meanwhile panics again
+/// when it is dropped, and that would abort the process.
+fn open_each_alone(transaction: &WriteTransaction) -> Result<(), Fault> {
+    drop(transaction.open_table(JOURNAL)?);
+    drop(transaction.open_table(THREADS)?);
+    drop(transaction.open_table(CLOSED)?);
+    drop(transaction.open_table(HELD)?);
+    drop(transaction.open_table(STATE)?);
+    Ok(())
 }
 
 fn row_octets(kind: &str, body: &str) -> u64 {

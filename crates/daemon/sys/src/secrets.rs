@@ -49,7 +49,7 @@ fn parse(secret: &Secret) -> Option<CookieSecret> {
         return None;
     }
 
-    for (octet, two) in octets.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
+    for (octet, two) in octets.iter_mut().zip(digits.as_bytes().as_chunks::<2>().0) {
         *octet = u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok()?;
     }
 

@@ -289,7 +289,7 @@ impl Batch {
         };
         let together = together && memory.may_share_a_port(replied);
         while rest != 0 {
-            let first = rest & rest.wrapping_neg();
+            let first = rest.isolate_lowest_one();
             let group = if together { memory.alike(rest) } else { first };
             groups.masks[groups.count] = group;
             groups.count += 1;

@@ -391,7 +391,7 @@ mod tests {
         std::fs::remove_dir_all(directory).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate.der().clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(pointsman_io::crypto_provider());
         let trust = rustls::ClientConfig::builder_with_provider(provider);
         let trust = trust
             .with_protocol_versions(&[&rustls::version::TLS13])

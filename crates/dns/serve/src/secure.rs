@@ -40,11 +40,12 @@ impl Secure {
     /// The TLS configuration for a protocol, given by its ALPN name. A client that offers only
     /// other protocols is refused (RFC 9325 §3.7); one that offers none is accepted.
     pub(super) fn config(&self, protocol: &[u8]) -> Option<ServerConfig> {
-        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            // TLS 1.2 and 1.3 (RFC 8310 §9, RFC 9325 §3.1.1).
-            .with_safe_default_protocol_versions()
-            .inspect_err(|error| pointsman_log::error!(%error, "cannot set up TLS"))
-            .ok()?;
+        let builder =
+            ServerConfig::builder_with_provider(Arc::new(pointsman_io::crypto_provider()))
+                // TLS 1.2 and 1.3 (RFC 8310 §9, RFC 9325 §3.1.1).
+                .with_safe_default_protocol_versions()
+                .inspect_err(|error| pointsman_log::error!(%error, "cannot set up TLS"))
+                .ok()?;
         let resolver = Arc::clone(&self.certificate);
         let mut config = builder.with_no_client_auth().with_cert_resolver(resolver);
         config.alpn_protocols = vec![protocol.to_vec()];

@@ -19,8 +19,8 @@ pub(super) fn wire_len(rest: &[u8]) -> Option<usize> {
 /// Reads `51 30 12.748 N 0 7 39.6 W 0.00m 1m 10000m 10m`; minutes, seconds and what follows
 /// the altitude may be left out.
 pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result<(), String> {
-    let latitude = angle(words, 90, [b'N', b'S'])?;
-    let longitude = angle(words, 180, [b'E', b'W'])?;
+    let latitude = angle(words, 90, *b"NS")?;
+    let longitude = angle(words, 180, *b"EW")?;
     let altitude = words
         .next_word()?
         .ok_or("the LOC record needs an altitude, such as 12.00m")?;

@@ -199,7 +199,9 @@ fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Qu
     };
     let mut edns = None;
     let count: u32 = counts
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|two| u32::from(two[0]) << 8 | u32::from(two[1]))
         .sum();
     for _ in 0..count {

@@ -392,7 +392,7 @@ fn moment(word: &Word<'_>) -> Result<u32, String> {
 
     let text = std::str::from_utf8(word.text).map_err(|_| wrong())?;
     let time = DateTime::strptime("%Y%m%d%H%M%S", text).ok();
-    let time = time.and_then(|time| time.to_zoned(TimeZone::UTC).ok());
+    let time = time.and_then(|time| time.to_zoned_datetime(TimeZone::UTC).ok());
     time.and_then(|time| u32::try_from(time.timestamp().as_second()).ok())
         .ok_or_else(wrong)
 }

@@ -70,8 +70,8 @@ pub(super) async fn headers(
         let name = HeaderName::try_from(name.as_str()).map_err(|_| unfit("this name"))?;
         let secret = matches!(value, Text::Secret(_));
         let text = Secret::new(text(value, deadline).await?);
-        let mut value =
-            HeaderValue::from_str(text.reveal_line()).map_err(|_| unfit("its value"))?;
+        let mut value = HeaderValue::from_bytes(text.reveal_line().as_bytes())
+            .map_err(|_| unfit("its value"))?;
         value.set_sensitive(secret);
         headers.append(name, value);
     }
@@ -81,7 +81,7 @@ pub(super) async fn headers(
         ("fence-token", call.token.to_string()),
         ("traceparent", traceparent(&call.execution, &call.stage)),
     ] {
-        let value = HeaderValue::from_str(&value).map_err(|_| {
+        let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
             not_applied(
                 format!("the names in `{value}` cannot be sent as a header"),
                 RetryAdvice::Never,

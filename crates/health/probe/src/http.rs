@@ -324,11 +324,13 @@ async fn headers(
         }
 
         let value = match value {
-            HeaderValue::Plain(text) => Value::from_str(text).map_err(|_| unfit("its text"))?,
+            HeaderValue::Plain(text) => {
+                Value::from_bytes(text.as_bytes()).map_err(|_| unfit("its text"))?
+            }
             HeaderValue::Secret(_) if !same_origin => continue,
             HeaderValue::Secret(place) => {
                 let secret = read_secret(place, contact.deadline()).await?;
-                let mut value = Value::from_str(secret.reveal_line())
+                let mut value = Value::from_bytes(secret.reveal_line().as_bytes())
                     .map_err(|_| unfit(&format!("the secret in {place}")))?;
                 value.set_sensitive(true);
                 value

@@ -32,7 +32,10 @@ impl HostInventory {
     /// # Errors
     /// The message has the line.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let inventory: Self = serde_yaml::from_str(text).map_err(|why| why.to_string())?;
+        // Templates often quote numbers and booleans.
+        let options = serde_yaml::options! { coerce_quoted_scalars: true };
+        let inventory: Self =
+            serde_yaml::from_str_with_options(text, options).map_err(|why| why.to_string())?;
         if inventory.has_own_etcd() && !inventory.issue_certificates {
             return Err("`etcd_founders` needs `issue_certificates: true`".to_owned());
         }

@@ -278,6 +278,8 @@ fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostic
         // What reads as a number but is not written as one (`1.1.1`, `012`, `.5`) is a text.
         Raw::Float(_) if !looks_like_a_number(place.text()) => Value::Text(place.text().to_owned()),
         Raw::Float(value) => Value::Float(value),
+        // Quotes are part of the place.
+        Raw::Text(value) if value == place.text() => unquoted_text(value),
         Raw::Text(value) => Value::Text(value),
         Raw::List(items) => Value::List(
             items
@@ -311,6 +313,22 @@ fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostic
     };
 
     Ok(Node { place, value })
+}
+
+/// The parser knows only three spellings of each keyword, but files may have others, such as `TRue`.
+fn unquoted_text(text: String) -> Value {
+    let lower = text.to_ascii_lowercase();
+
+    // With one of those spellings, only a tag such as `!!str` has made it a text.
+    if text.get(1..) == lower.get(1..) || text == text.to_ascii_uppercase() {
+        return Value::Text(text);
+    }
+    match lower.as_str() {
+        "true" => Value::Bool(true),
+        "false" => Value::Bool(false),
+        "null" => Value::Null,
+        _ => Value::Text(text),
+    }
 }
 
 fn looks_like_a_number(text: &str) -> bool {
@@ -364,6 +382,14 @@ impl<'de> Visitor<'de> for RawVisitor {
         Ok(i64::try_from(value).map_or(Raw::Float(value as f64), Raw::Int))
     }
 
+    fn visit_i128<E>(self, value: i128) -> Result<Raw, E> {
+        Ok(Raw::Float(value as f64))
+    }
+
+    fn visit_u128<E>(self, value: u128) -> Result<Raw, E> {
+        Ok(Raw::Float(value as f64))
+    }
+
     fn visit_f64<E>(self, value: f64) -> Result<Raw, E> {
         Ok(Raw::Float(value))
     }
@@ -396,6 +422,33 @@ impl<'de> Visitor<'de> for RawVisitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keywords_have_any_case_and_numbers_any_size() {
+        let text =
+            "[TRue, fAlse, nULL, 'TRue', !!str true, 18446744073709551616, 0x1FFFFFFFFFFFFFFFF]";
+        let root = parse(&SourceText::new("", text)).unwrap();
+        let Value::List(items) = root.value else {
+            panic!("a list");
+        };
+
+        let values = Vec::from_iter(items.into_iter().map(|it| it.value));
+        assert!(
+            matches!(
+                values[..],
+                [
+                    Value::Bool(true),
+                    Value::Bool(false),
+                    Value::Null,
+                    Value::Text(_),
+                    Value::Text(_),
+                    Value::Float(_),
+                    Value::Text(_)
+                ]
+            ),
+            "{values:?}"
+        );
+    }
 
     fn first_error(text: &str) -> String {
         parse(&SourceText::new("f", text)).unwrap_err().to_string()

@@ -28,7 +28,8 @@ pub(super) fn parse(source: &Arc<SourceText>) -> Option<Node> {
         events,
         unquoted: HashMap::new(),
     };
-    let (Event::StreamStart, Event::DocumentStart(_, None)) = (reader.next()?.0, reader.next()?.0)
+    let (Event::StreamStart { .. }, Event::DocumentStart { version: None, .. }) =
+        (reader.next()?.0, reader.next()?.0)
     else {
         return None;
     };
@@ -37,7 +38,7 @@ pub(super) fn parse(source: &Arc<SourceText>) -> Option<Node> {
     let root = reader.node(first, 0)?;
     matches!(
         (reader.next()?.0, reader.next()?.0),
-        (Event::DocumentEnd, Event::StreamEnd)
+        (Event::DocumentEnd { .. }, Event::StreamEnd { .. })
     )
     .then_some(root)
 }
@@ -57,12 +58,29 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
     fn node(&mut self, (event, span): (Event<'a>, Span), depth: usize) -> Option<Node> {
         let place = SourceSpan::new(self.source, span.byte_range()?);
         let value = match event {
-            Event::Scalar(text, ScalarStyle::Plain, 0, None) if !is_only_text(&text) => {
-                self.unquoted(&text)?
+            Event::Scalar {
+                value,
+                style,
+                anchor_id: 0,
+                tag: None,
+                ..
+            } => {
+                if matches!(style, ScalarStyle::Plain { .. }) && !is_only_text(&value) {
+                    self.unquoted(&value)?
+                } else {
+                    Value::Text(value.into_owned())
+                }
             }
-            Event::Scalar(text, _, 0, None) => Value::Text(text.into_owned()),
-            Event::SequenceStart(_, 0, None) if depth < DEPTH_MAX => self.list(depth + 1)?,
-            Event::MappingStart(_, 0, None) if depth < DEPTH_MAX => self.map(depth + 1)?,
+            Event::SequenceStart {
+                anchor_id: 0,
+                tag: None,
+                ..
+            } if depth < DEPTH_MAX => self.list(depth + 1)?,
+            Event::MappingStart {
+                anchor_id: 0,
+                tag: None,
+                ..
+            } if depth < DEPTH_MAX => self.map(depth + 1)?,
             _ => return None,
         };
 
@@ -73,7 +91,7 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd, _) => break,
+                (Event::SequenceEnd { .. }, _) => break,
                 item => items.push(self.node(item, depth)?),
             }
         }
@@ -86,7 +104,7 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
         let mut entries = Vec::new();
         loop {
             let key = match self.next()? {
-                (Event::MappingEnd, _) => break,
+                (Event::MappingEnd { .. }, _) => break,
                 key => self.node(key, depth)?,
             };
 

@@ -13,9 +13,9 @@ pub fn tag_warnings(source: &Arc<SourceText>) -> Diagnostics {
     }
 
     for (event, span) in Parser::new_from_str(source.text()).map_while(Result::ok) {
-        let (Event::Scalar(.., Some(tag))
-        | Event::SequenceStart(.., Some(tag))
-        | Event::MappingStart(.., Some(tag))) = event
+        let (Event::Scalar { tag: Some(tag), .. }
+        | Event::SequenceStart { tag: Some(tag), .. }
+        | Event::MappingStart { tag: Some(tag), .. }) = event
         else {
             continue;
         };

@@ -358,7 +358,7 @@ fn message(
         *message.version_mut() = Version::HTTP_2;
     } else {
         *message.uri_mut() = uri(&target)?;
-        if let Ok(host) = HeaderValue::from_str(&host) {
+        if let Ok(host) = HeaderValue::from_bytes(host.as_bytes()) {
             headers.entry(HOST).or_insert(host);
         }
         headers.insert(CONNECTION, HeaderValue::from_static(persistence(holds)));

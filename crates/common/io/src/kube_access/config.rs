@@ -187,8 +187,10 @@ async fn by_file(
     let wrong = |why: String| Failure::unmeasured(format!("the kubeconfig in {place}: {why}"));
     let text = read_secret(place, deadline).await?;
 
+    let options = serde_yaml::options! { coerce_quoted_scalars: true };
+
     // The parser's own error could quote a secret, so it is not shown.
-    let file: File = serde_yaml::from_str(text.reveal())
+    let file: File = serde_yaml::from_str_with_options(text.reveal(), options)
         .map_err(|_| wrong("it is not a valid kubeconfig file".to_owned()))?;
     let context = context.unwrap_or(&file.current_context);
     if context.is_empty() {
@@ -357,7 +359,7 @@ fn entry<T: DeserializeOwned>(
 fn headers(authorization: Option<&str>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     if let Some(text) = authorization {
-        let mut value = HeaderValue::from_str(text.trim())
+        let mut value = HeaderValue::from_bytes(text.trim().as_bytes())
             .map_err(|_| "its token cannot be sent".to_owned())?;
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
@@ -387,7 +389,7 @@ fn impersonation(user: &User) -> Result<HeaderMap, String> {
     let header = |(name, value): (String, &String)| {
         Some((
             HeaderName::try_from(format!("impersonate-{name}")).ok()?,
-            HeaderValue::from_str(value).ok()?,
+            HeaderValue::from_bytes(value.as_bytes()).ok()?,
         ))
     };
     let headers: Option<_> = pairs

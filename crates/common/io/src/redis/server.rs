@@ -289,10 +289,14 @@ fn record(libraries: &Reply) -> Option<String> {
         return None;
     };
 
-    let code = fields.chunks_exact(2).find_map(|field| match field {
-        [Reply::Text(name), Reply::Text(code)] if name == "library_code" => Some(code),
-        _ => None,
-    });
+    let code = fields
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .find_map(|field| match field {
+            [Reply::Text(name), Reply::Text(code)] if name == "library_code" => Some(code),
+            _ => None,
+        });
     code?
         .lines()
         .find_map(|line| line.strip_prefix(COMMENT))

@@ -88,7 +88,8 @@ mod tests {
         ] {
             let headers = lines
                 .iter()
-                .map(|line| ("x-forwarded-for".parse().unwrap(), line.parse().unwrap()))
+                .map(|line| line.as_bytes().try_into().unwrap())
+                .map(|line| ("x-forwarded-for".parse().unwrap(), line))
                 .collect();
             assert_eq!(
                 client(

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// A fault of the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -153,47 +153,47 @@ impl Inner {
 }
 
 impl StorageBackend for Platter {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let inner = self.lock();
         if inner.stopped {
-            return Err(io::Error::other("the machine has stopped"));
+            return Err(io::Error::other("the machine has stopped").into());
         }
         Ok(inner.shown.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let inner = self.lock();
         if inner.stopped {
-            return Err(io::Error::other("the machine has stopped"));
+            return Err(io::Error::other("the machine has stopped").into());
         }
 
         let from = offset as usize;
         let bytes = inner
             .shown
             .get(from..from + out.len())
-            .ok_or(io::ErrorKind::UnexpectedEof)?;
+            .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
         out.copy_from_slice(bytes);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut inner = self.lock();
         let fault = inner.fault()?;
         if inner.full || matches!(fault, Some(Fault::Enospc | Fault::Short)) {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
         inner.change(Change::SetLen(len));
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut inner = self.lock();
         match inner.fault()? {
-            _ if inner.full => Err(io::ErrorKind::StorageFull.into()),
-            Some(Fault::Enospc) => Err(io::ErrorKind::StorageFull.into()),
+            _ if inner.full => Err(io::Error::from(io::ErrorKind::StorageFull).into()),
+            Some(Fault::Enospc) => Err(io::Error::from(io::ErrorKind::StorageFull).into()),
             Some(Fault::Short) => {
                 inner.change(Change::Write(offset, data[..data.len() / 2].to_vec()));
-                Err(io::ErrorKind::WriteZero.into())
+                Err(io::Error::from(io::ErrorKind::WriteZero).into())
             }
             _ => {
                 inner.change(Change::Write(offset, data.to_vec()));
@@ -202,13 +202,13 @@ impl StorageBackend for Platter {
         }
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut inner = self.lock();
         let fault = inner.fault()?;
         let dirty = std::mem::take(&mut inner.dirty);
         if matches!(fault, Some(Fault::Sync)) {
             // As on Linux: the error is reported once, and the pages are clean from then on.
-            return Err(io::Error::other("writeback failed"));
+            return Err(io::Error::other("writeback failed").into());
         }
 
         for change in &dirty {

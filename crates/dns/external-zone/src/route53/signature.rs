@@ -66,7 +66,7 @@ pub(super) fn sign(
         .skip(1)
         .map(|(name, value)| (HeaderName::from_static(name), value));
     for (name, value) in sent.chain([(AUTHORIZATION, authorization.as_str())]) {
-        let value = HeaderValue::from_str(value)
+        let value = HeaderValue::from_bytes(value.as_bytes())
             .map_err(|_| "the credentials hold characters that no header can carry".to_owned());
         let mut value = value?;
         value.set_sensitive(true);

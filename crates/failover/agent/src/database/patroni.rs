@@ -375,7 +375,7 @@ pub(super) async fn ask(
     if let Some((user, password)) = &rest.login {
         let secret = read_secret(password, contact.deadline()).await?;
         let text = format!("Basic {}", base64(format!("{user}:{}", secret.reveal())));
-        let mut value = HeaderValue::from_str(&text).map_err(|_| {
+        let mut value = HeaderValue::from_bytes(text.as_bytes()).map_err(|_| {
             Failure::unmeasured(format!(
                 "the secret in {password} cannot be sent in a header"
             ))

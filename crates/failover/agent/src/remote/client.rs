@@ -150,13 +150,13 @@ pub(crate) async fn ask(
     url.set_path(&format!("{base}/{path}"));
     let token = read_secret(place.token, deadline).await;
     let token = token.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
-    let mut shown =
-        HeaderValue::from_str(&format!("Bearer {}", token.reveal_line())).map_err(|_| {
-            not_applied(
-                format!("the secret in {} cannot be sent in a header", place.token),
-                RetryAdvice::Never,
-            )
-        })?;
+    let mut shown = HeaderValue::from_bytes(format!("Bearer {}", token.reveal_line()).as_bytes())
+        .map_err(|_| {
+        not_applied(
+            format!("the secret in {} cannot be sent in a header", place.token),
+            RetryAdvice::Never,
+        )
+    })?;
     shown.set_sensitive(true);
     let json = HeaderValue::from_static("application/json");
     let headers = HeaderMap::from_iter([(AUTHORIZATION, shown), (CONTENT_TYPE, json)]);

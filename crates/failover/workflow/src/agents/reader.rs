@@ -88,7 +88,7 @@ impl Reader<'_> {
                 continue;
             };
             if let Text::Plain(value) = &text
-                && http::header::HeaderValue::from_str(value).is_err()
+                && http::header::HeaderValue::from_bytes(value.as_bytes()).is_err()
             {
                 self.diagnostics.error(
                     &node.place,

@@ -188,7 +188,7 @@ pub(crate) async fn credential_header(
         }
     };
 
-    let mut value = HeaderValue::from_str(&text).map_err(|_| {
+    let mut value = HeaderValue::from_bytes(text.as_bytes()).map_err(|_| {
         Failure::unmeasured(format!("the secret in {place} cannot be sent in a header"))
     })?;
     value.set_sensitive(true);

@@ -223,7 +223,7 @@ fn member(row: &[Option<Vec<u8>>]) -> Option<(HostId, RingHost, String)> {
 
 fn replication(row: &Row) -> Option<(String, Replication)> {
     let pairs = elements(row.get(1)?.as_deref()?, 2)?;
-    let options = pairs.chunks_exact(2).map(|pair| {
+    let options = pairs.as_chunks::<2>().0.iter().map(|pair| {
         (
             String::from_utf8_lossy(pair[0]).into_owned(),
             String::from_utf8_lossy(pair[1]).into_owned(),

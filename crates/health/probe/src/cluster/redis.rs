@@ -89,7 +89,9 @@ fn sentinel_facts(replies: &[Reply]) -> Result<SentinelFacts, String> {
         })
         .collect();
     let fields: BTreeMap<&str, &str> = texts
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| (pair[0], pair[1]))
         .collect();
     let field = |name: &str| {

@@ -125,7 +125,7 @@ async fn call(
         .iter()
         .filter(|(name, _)| *name != "host" && *name != "content-type")
     {
-        let mut value = HeaderValue::from_str(value).map_err(|_| {
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
             Failure::unmeasured("a credential cannot be sent in a header".to_owned())
         })?;
         value.set_sensitive(true);

@@ -214,10 +214,10 @@ impl Spanner<'_> {
         let shown = match &token {
             None => None,
             Some((_, _, token)) => {
-                let mut value = HeaderValue::from_str(&format!("Bearer {}", token.reveal_line()))
-                    .map_err(|_| {
-                    Failure::malformed("a token that cannot be sent in a header")
-                })?;
+                let mut value = HeaderValue::from_bytes(
+                    format!("Bearer {}", token.reveal_line()).as_bytes(),
+                )
+                .map_err(|_| Failure::malformed("a token that cannot be sent in a header"))?;
                 value.set_sensitive(true);
                 Some((AUTHORIZATION, value))
             }

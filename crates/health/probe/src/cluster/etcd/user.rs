@@ -113,7 +113,7 @@ async fn post_with_token(
     path: &str,
     body: &str,
 ) -> Result<Answer, Failure> {
-    let mut header = HeaderValue::from_str(token.reveal())
+    let mut header = HeaderValue::from_bytes(token.reveal().as_bytes())
         .map_err(|_| invalid_response(api, "a token that cannot be sent in a header"))?;
     header.set_sensitive(true);
     api.send_as(

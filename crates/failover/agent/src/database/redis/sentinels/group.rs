@@ -263,10 +263,14 @@ fn fields(reply: &Reply) -> BTreeMap<&str, &str> {
     let Reply::Array(description) = reply else {
         return BTreeMap::new();
     };
-    let pairs = description.chunks_exact(2).filter_map(|pair| match pair {
-        [Reply::Text(name), Reply::Text(value)] => Some((name.as_str(), value.as_str())),
-        _ => None,
-    });
+    let pairs = description
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .filter_map(|pair| match pair {
+            [Reply::Text(name), Reply::Text(value)] => Some((name.as_str(), value.as_str())),
+            _ => None,
+        });
     pairs.collect()
 }
 
