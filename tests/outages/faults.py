@@ -85,7 +85,8 @@ def writer_cut_off(_: Lab, server: Node = WRITER) -> AbstractContextManager[None
 
 def writer_behind_firewall(lab: Lab, server: Node = WRITER) -> AbstractContextManager[None]:
     """A new rule admits only the application to the database's port. The guard still reaches etcd."""
-    blocked = [node for node in [*lab.system.servers, *lab.layout.sites] if node != server]
+    # A site may run on a database host.
+    blocked = {*lab.system.servers, *lab.layout.sites} - {server}
     port = lab.system.session.port
     return network.dropped(
         *(f"from {node.address} to {server.address} dport {port}" for node in blocked),
