@@ -22,13 +22,13 @@ expect: |
   1m31s      answers  table 5: storefront = eu-west for 15s (no region is fit: all_down is serve_all)
   1m31s      duty     us-east active -> drained
   1m31s      reply    us-east: drain by alice until 1970-01-01T00:11:31Z: scenario (--even-if-empty: without us-east there would be no fit region for storefront); not stored: a restart forgets it (disk full)
-  1m38s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: drained; the command is refused until that is repaired. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
+  1m38s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: us-east is not fit to take over: drained; an override is refused too, until that is repaired. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --even-if-unfit --reason 'eu-west is lost'
   2m         world    the process is killed and started again
   2m         trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   2m         answers  table 1001: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   2m5ms      store    fails: disk full
   2m10s      trigger  petstore-failover blocked: the store is failing: disk full
-  2m18s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: the store is failing: disk full; the command is refused until that is repaired. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --reason 'eu-west is lost'
+  2m18s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: the store is failing: disk full; an override is refused too, until that is repaired. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --reason 'eu-west is lost'
   3m         world    the store accepts writes again
   3m305ms    store    accepts writes again
   3m315ms    call     prescale (capacity), attempt 1

@@ -15,7 +15,7 @@ expect: |
   1m20s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   1m20s      answers  table 4: storefront = us-east for 10s (policy failover); petstore = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s      trigger  petstore-failover blocked: the store is failing: no space left on device
-  1m38s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: the store is failing: no space left on device; the command is refused until that is repaired. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --reason 'eu-west is lost'
+  1m38s      stalled  fra1 sees eu-west lost, and petstore-failover has not failed over: the store is failing: no space left on device; an override is refused too, until that is repaired. To override: pointsman workflow run petstore-failover --from eu-west --to us-east --reason 'eu-west is lost'
   3m         world    the store accepts writes again
   3m580ms    store    accepts writes again
   3m590ms    call     prescale (capacity), attempt 1

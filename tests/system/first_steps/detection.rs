@@ -48,6 +48,23 @@ fn assert_workflow_becomes_ready(at: &Path) {
 }
 
 #[test]
+fn a_server_whose_name_has_the_address_of_a_site_shares_its_bundle() {
+    let [writer, standby] = Postgres::replicated(["a", "b"]);
+    let scratch = Scratch::new("shared-host");
+    succeed(
+        scratch.path(),
+        &format!(
+            "pointsman init database --no-rejoin --name shop.gtm.example.com --region eu=127.0.0.1 \
+             --region us=127.0.0.2 --check http://127.0.0.1:1/ --name-server a=127.0.0.1 \
+             --resolver 127.0.0.1:1 --login web --database eu=localhost:{} --database us=localhost:{}",
+            writer.port, standby.port
+        ),
+    );
+
+    assert_eq!(succeed(scratch.path(), "ls hosts").out.trim(), "a.tar");
+}
+
+#[test]
 fn postgres_must_be_one_writer_with_its_standby() {
     let [writer, standby] = Postgres::replicated(["a", "b"]);
     let other = Postgres::stranger("c");

@@ -254,7 +254,6 @@ impl DatabaseServers {
         })
     }
 
-    /// Whether Patroni chooses the writer among both regions.
     /// The names of the servers' hosts, other than addresses.
     pub fn host_names(&self) -> Vec<String> {
         let hosts = self.servers.iter().map(|it| it.address().host.clone());
@@ -275,6 +274,7 @@ impl DatabaseServers {
         matching.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Whether Patroni chooses the writer among both regions.
     pub(crate) fn spans_regions(&self) -> bool {
         self.patroni.as_ref().is_some_and(|it| it.spans_regions)
     }

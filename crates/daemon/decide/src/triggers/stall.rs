@@ -297,7 +297,7 @@ impl Triggers {
         let situation = watch.narrow(situation);
         let (order, is_possible) = stall_override(situation, watch, now);
         let remark = match order {
-            _ if !is_possible => "; the command is refused until that is repaired",
+            _ if !is_possible => "; an override is refused too, until that is repaired",
             OrderKind::Steer { .. } => {
                 "; the command gives up an open fence, so first make sure that it is not needed"
             }

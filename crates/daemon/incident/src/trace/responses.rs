@@ -429,7 +429,12 @@ fn describe_outlooks(
                 }
                 NextStep::Stalled { why, order } => {
                     incident.topics.insert(IncidentTopic::Stalled);
-                    orders.push((override_choice(order), order));
+
+                    // The incident offers to force a primary only while no workflow can start.
+                    let lacks_quorum = findings.databases.iter().any(|it| it.survivor.is_some());
+                    if !lacks_quorum || !matches!(order.order, OrderKind::Run { .. }) {
+                        orders.push((override_choice(order), order));
+                    }
                     format!(
                         " has not failed over, although {} sees {} lost: {why}.",
                         findings.site, outlook.region

@@ -69,6 +69,7 @@ fn the_old_primary_stays_stopped_when_it_returns() {
             it,
             it.was_paged("--force-primary") && it.was_paged("pointsman dial shop"),
         );
+        check(it, !it.was_paged("To move anyway"));
         it.force_primary(new);
         assert_only_primary(it, new, 30);
 
