@@ -141,3 +141,17 @@ fn a_standby_that_has_kept_streaming_is_promoted_without_a_question() {
         it.within(45, |it| it.is_open(US));
     }
 }
+
+#[test]
+fn the_guard_of_a_hidden_writer_says_how_much_a_failover_would_lose() {
+    let mut it = guarded(ThreeSites, false);
+    it.begin(Fault::cut(Partition::HostFromObservers(EU)));
+    it.pass(12);
+
+    it.begin(Fault::PowerCut(EU));
+    it.within(90, |it| it.was_paged("workflow approve"));
+
+    // No site and no standby has seen those commits.
+    let has_counted = it.was_paged("us-east is at least 10s behind");
+    assert!(has_counted && !it.has_acted(), "{:#?}", it.pages);
+}
