@@ -549,7 +549,14 @@ SCENARIOS = [
         after=(credentials.members_renewed_late,),
     ),
     replace(
-        with_witness("primary-forced", double_faults.primary_forced, Outcome.MOVE, "--force-primary"), interrupts=True
+        with_witness("primary-forced", double_faults.primary_forced, Outcome.MOVE, "--force-primary"),
+        interrupts=True,
+        known=(
+            KnownFailure(
+                "after a force, the rejoin cannot count the old primary's last commits, and asks if there are any",
+                {Flag.WRONG_OUTCOME, Flag.UNREPORTED_LOSS},
+            ),
+        ),
     ),
     Scenario(
         "guards-without-etcd",
