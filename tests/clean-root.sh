@@ -29,6 +29,10 @@ rust=$(rustc --print sysroot) || {
     exit 2
 }
 python=$(python3 -c 'import sys; print(sys.base_prefix)')
+if [ "$python" = /usr ]; then
+    echo "tests: python3 must be Python $(cat .python-version) in a directory of its own, as from pyenv or micromamba" >&2
+    exit 2
+fi
 root=$(realpath "${1:-$(mktemp -d /var/tmp/pointsman-root.XXXXXX)}")
 
 # Lists the root's enabled units and init scripts, its jobs of cron, its PostgreSQL clusters, and the places of the
@@ -59,7 +63,7 @@ if [ ! -e "$root/complete" ]; then
     cp -RL /usr/local/share/ca-certificates/. "$root/usr/local/share/ca-certificates"
     chroot "$root" update-ca-certificates >/dev/null
     printf '127.0.0.1 localhost %s\n::1 localhost\n' "$(hostname)" >"$root/etc/hosts"
-    mkdir -p "$root/opt/rust" "$root/opt/python" "$root/pointsman" "$root/host"
+    mkdir -p "$root/opt/rust" "$root/pointsman" "$root/host"
     list_boot_files >"$root/boot-files"
     echo "$release" >"$root/complete"
 elif [ "$(cat "$root/complete")" != "$release" ]; then
@@ -75,7 +79,9 @@ enter='
 root=$1 rust=$2 python=$3 only=$4
 mount --bind "$root" "$root"
 mount --bind -o ro "$rust" "$root/opt/rust"
-mount --bind -o ro "$python" "$root/opt/python"
+# At its own path, Python finds its libraries, and the servers do not.
+mkdir -p "$root$python"
+mount --bind -o ro "$python" "$root$python"
 mount --rbind /dev "$root/dev"
 mount --rbind /sys "$root/sys"
 mount -t proc proc "$root/proc"
@@ -85,7 +91,7 @@ umount -l /host
 cd /pointsman
 make test ONLY="$only"'
 status=0
-env -i HOME=/root LANG=C.UTF-8 LD_LIBRARY_PATH=/opt/python/lib PATH=/opt/rust/bin:/opt/python/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+env -i HOME=/root LANG=C.UTF-8 PATH="/opt/rust/bin:$python/bin:/usr/sbin:/usr/bin:/sbin:/bin" \
     ${PROPTEST_RNG_SEED:+"PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"} \
     ${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"} \
     unshare --mount --pid --fork --kill-child sh -eu -c "$enter" sh "$root" "$rust" "$python" "${ONLY:-}" || status=1

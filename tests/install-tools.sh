@@ -62,6 +62,13 @@ runs() {
     $is_included
 }
 
+# An older Python would fail only in the middle of the run, with an error about a name or the syntax.
+python=$(cat .python-version)
+if runs release && ! python3 -c "import sys; sys.exit(sys.version_info < (${python%.*}, ${python#*.}))" 2>/dev/null; then
+    echo "tests: the first python3 in PATH must be Python $python or later; install it with pyenv or micromamba" >&2
+    exit 2
+fi
+
 # need PACKAGE PROOFS: adds a package to $missing, unless one of the proofs is a program or matches a file.
 missing=''
 need() {
