@@ -47,3 +47,17 @@ impl HostInventory {
         !self.etcd_founders.is_empty()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_booleans_may_be_quoted() {
+        let text = "{installation: a, sites: {}, guards: 'true', etcd_generation: '2'}";
+        let inventory = HostInventory::parse(text).unwrap();
+
+        assert!(inventory.guards);
+        assert_eq!(inventory.etcd_generation, 2);
+    }
+}
