@@ -554,7 +554,7 @@ SCENARIOS = [
         known=(
             KnownFailure(
                 "after a force, the rejoin cannot count the old primary's last commits, and asks if there are any",
-                {Flag.WRONG_OUTCOME, Flag.UNREPORTED_LOSS},
+                {Flag.WRONG_OUTCOME},
             ),
         ),
     ),
