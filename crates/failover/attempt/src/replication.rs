@@ -23,10 +23,8 @@ use crate::server::ServerSession;
 
 /// Time between two samples.
 const SAMPLE_EVERY: Duration = Duration::from_millis(500);
-/// Time limit of a login at the writer.
+/// Time limit of a login at a server.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(3);
-/// Time limit of asking a standby that has left for its role. Commits wait meanwhile.
-const STANDBY_ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
 /// Time limit of one sample together with the change that follows from it.
 const STEP_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -245,9 +243,12 @@ async fn is_standby_promoted<S: ReplicationSession>(
         return false;
     }
 
-    let deadline = task.deadline.within(STANDBY_ANSWERS_WITHIN);
+    // Commits wait meanwhile. But a host that has closed its connection nearly always answers or
+    // refuses at once, and giving up early on a distant one would leave two writers.
+    let budget = task.or_distant(LOGIN_TIME_MAX);
+    let deadline = task.deadline.within(budget);
     let task = Task { deadline, ..task };
-    let Ok(mut session) = S::open(task, node, STANDBY_ANSWERS_WITHIN).await else {
+    let Ok(mut session) = S::open(task, node, budget).await else {
         return false;
     };
     session.sample(task).await.is_ok_and(|it| it.is_primary)
