@@ -28,6 +28,22 @@ pub(crate) struct UnmovedClients<'a> {
 }
 
 impl UnmovedClients<'_> {
+    /// Whether a trigger's region has failed. One that has never been healthy may only have wrong
+    /// checks.
+    fn has_turned(&self, watch: &Watch) -> bool {
+        if watch.state != TriggerState::Idle {
+            return !watch.state.was_bad_from_start();
+        }
+
+        // The trigger stays idle while too few sites can vote, and no failover will end that
+        // outage. The leader reaches etcd's quorum, so its own checks are reason enough to page.
+        let situation = watch.narrow(self.planner.situation);
+        let region = situation.local_region_state(watch.trigger(situation.setup).region);
+        watch.outage.is_some()
+            && situation.storage.decides()
+            && region.known().is_some_and(|known| known.armed)
+    }
+
     fn do_clients_fail(&self, workflow: usize, region: RegionId) -> bool {
         let Planner {
             situation,
@@ -124,9 +140,7 @@ impl Reporter for UnmovedClients<'_> {
         for watch in self.triggers.all() {
             let trigger = watch.trigger(setup);
 
-            // A region that has never been healthy may only have wrong checks.
-            let has_turned = watch.state != TriggerState::Idle && !watch.state.was_bad_from_start();
-            if !has_turned
+            if !self.has_turned(watch)
                 || !trigger.leaves()
                 || !watch.narrow(situation).is_region_lost(trigger.region)
                 || !self.do_clients_fail(watch.workflow, trigger.region)

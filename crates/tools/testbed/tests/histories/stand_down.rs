@@ -85,6 +85,19 @@ fn the_primary_outlasts_the_standbys_region_and_the_witness_in_either_order() {
 }
 
 #[test]
+fn an_outage_is_paged_promptly_although_too_few_sites_can_agree_on_it() {
+    for_seeds(&[], |it, _| {
+        it.begin(Fault::RegionPowerCut(US));
+        it.pass(4);
+        it.begin(Fault::PowerCut(EU));
+
+        // The checks need up to 20 s. The page about a stalled failover would take 33 s more.
+        it.within(36, |it| it.was_paged("cannot write"));
+        check(it, it.promotions() == 0);
+    });
+}
+
+#[test]
 fn the_new_primary_outlasts_a_reboot_of_the_witness() {
     for_seeds(&[], |it, _| {
         it.begin(Fault::RegionPowerCut(EU));
