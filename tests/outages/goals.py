@@ -26,6 +26,8 @@ class Goal:
     ratio_peer: str = "patroni"
     # The scenario in which the peers are measured, if that has another name.
     of_peers: str | None = None
+    # The median may not exceed the slowest trial of this scenario in the same run.
+    no_slower_than: str | None = None
 
     @property
     def peer_scenario(self) -> str:
@@ -55,7 +57,13 @@ GOALS = [
     Goal("postgresql-fast-fence-region-cut-off", 14),
     # The leader site is in the standby's region.
     Goal("postgresql-fast-fence-standby-region-power-cut", 15),
-    Goal("postgresql-synchronous-host-power-cut", 25, has_peer=True, of_peers="writer-power-cut"),
+    Goal(
+        "postgresql-synchronous-host-power-cut",
+        25,
+        has_peer=True,
+        of_peers="writer-power-cut",
+        no_slower_than="writer-power-cut",
+    ),
     Goal("postgresql-synchronous-standby-power-cut", 8),
     Goal("pooled-switchover", 3, has_peer=True, of_peers="switchover"),
     Goal("postgresql-synchronous-pooled-switchover", 3, has_peer=True, of_peers="switchover"),
@@ -81,8 +89,8 @@ def timed_trials(goals: list[Goal], first_seed: int, rounds: int, only_peer: str
     trials = []
     for seed in range(first_seed, first_seed + rounds):
         one_round = []
-        for goal in goals:
-            one_round += select(seed, [f"{goal.scenario}.guarded"], Layout.TWO_DATA_CENTRES)
+        for scenario in dict.fromkeys(it for goal in goals for it in [goal.scenario, goal.no_slower_than] if it):
+            one_round += select(seed, [f"{scenario}.guarded"], Layout.TWO_DATA_CENTRES)
         for scenario in dict.fromkeys(goal.peer_scenario for goal in goals if goal.has_peer):
             for peer in [only_peer] if only_peer else PEERS:
                 one_round += select(seed, [scenario], Layout.TWO_DATA_CENTRES, peer)
@@ -111,12 +119,18 @@ def is_met(goal: Goal, own: Series, peer: Series) -> bool:
     return goal.ratio is None or (measured is not None and measured <= goal.ratio)
 
 
+def is_no_slower(own: Series, other: Series) -> bool:
+    return bool(own.seconds and other.seconds) and median(own.seconds) <= max(other.seconds)
+
+
 def judge_goals(goals: list[Goal], results: list[Result]) -> tuple[str, bool]:
     """Returns the table, and whether all goals are met."""
     rows, are_met = [COLUMNS], True
     for goal in goals:
         own, peers = series(results, goal, None), [series(results, goal, peer) for peer in PEERS]
         met = is_met(goal, own, series(results, goal, goal.ratio_peer))
+        if goal.no_slower_than:
+            met &= is_no_slower(own, series(results, replace(goal, scenario=goal.no_slower_than), None))
         are_met &= met
 
         cells = [goal.scenario, f"{goal.seconds:g} s" + (f", ratio {goal.ratio:g}" if goal.ratio else ""), *own.cells()]

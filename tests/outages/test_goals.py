@@ -2,7 +2,7 @@
 
 import unittest
 
-from goals import GOALS, Goal, Series, is_met, timed_trials
+from goals import GOALS, Goal, Series, is_met, is_no_slower, timed_trials
 
 
 class GoalTest(unittest.TestCase):
@@ -17,6 +17,11 @@ class GoalTest(unittest.TestCase):
         self.assertTrue(is_met(goal, Series([24]), Series([30])))
         self.assertFalse(is_met(goal, Series([24]), Series([26])))
         self.assertFalse(is_met(goal, Series([24]), Series([])))
+
+    def test_a_comparison_allows_for_the_spread_of_the_other_trials(self) -> None:
+        self.assertTrue(is_no_slower(Series([23]), Series([21, 22, 23])))
+        self.assertFalse(is_no_slower(Series([24]), Series([21, 22, 23])))
+        self.assertFalse(is_no_slower(Series([24]), Series([])))
 
     def test_each_round_has_one_trial_of_each_goal_and_program(self) -> None:
         names = [f"{it.scenario}.guarded" for it in GOALS]
