@@ -56,7 +56,7 @@ class Record:
     forecasts: list[Forecast] = field(default_factory=list)
     # The times at which a database host could not read from etcd's quorum.
     without_quorum: dict[Node, list[float]] = field(default_factory=dict)
-    # The times at which no site was running and linked to the channel.
+    # The times at which no site, other than a witness, was running and linked to the channel.
     without_site: list[float] = field(default_factory=list)
     # The errors of the read-only commands that pages have printed.
     failed_commands: list[str] = field(default_factory=list)

@@ -100,7 +100,8 @@ class Watch:
         for site in self._lab.layout.sites:
             if (incidents := incidents_at(site)) is None:
                 continue
-            answers += 1
+            # A witness has no secret of the channel.
+            answers += site != self._lab.layout.witness
             actions = " ".join(action for it in incidents for action in it["actions"])
             self.forecasts += [Forecast(time.monotonic(), site, it) for it in Outlook if it.value in actions]
         if not answers:

@@ -111,7 +111,8 @@ class Page:
     @property
     def reports_lower_bound(self) -> bool:
         is_hedged = re.search(r"At least \d+ transactions? of `\S+` (?:is|are) lost", self.text) is not None
-        return is_hedged or self.reports_uncounted_loss
+        is_counted_by_rejoin = re.search(r"only its old data in .* has at least \d+ transaction", self.text) is not None
+        return is_hedged or is_counted_by_rejoin or self.reports_uncounted_loss
 
     @property
     def reports_uncounted_loss(self) -> bool:
