@@ -12,7 +12,7 @@ use pointsman_workflow::Survival;
 use crate::condition::Condition;
 use crate::fault::{Fault, describe_outage, faults, restore_region};
 use crate::findings::{DatabaseAlert, Findings, LostSite, RegionFinding};
-use crate::phrases::{describe_answers, first_lines, since};
+use crate::phrases::{describe_answers, first_lines, sentence, since};
 use crate::{AlertKind, IncidentChoice, IncidentText, IncidentTopic, TracedIncident};
 
 /// The most commands of one kind that an incident offers.
@@ -195,7 +195,7 @@ fn of_fault<'a>(findings: &'a Findings, fault: Fault<'a>) -> Draft<'a> {
             incident.view.text.causes.push(format!("{}.", alert.impact));
         }
         if alert.follows_standby {
-            incident.view.text.causes.push(format!("{}.", alert.cause));
+            incident.view.text.causes.push(sentence(&alert.cause));
         }
     }
     incident.view.text.details = first_lines(details);

@@ -8,7 +8,7 @@ use pointsman_config::{Config, WorkflowUse};
 use pointsman_routing::Setup;
 use pointsman_workflow::{DatabaseRole, Direction, Engine, Op, Plan, RequestedDirection, Workflow};
 
-use crate::databases::add_rejoins;
+use crate::databases::{AlertKind, add_rejoins};
 use crate::situation::Situation;
 use crate::workflows::planner::Planner;
 
@@ -37,6 +37,8 @@ pub struct ReadinessBasis {
     moving: usize,
     /// How many rounds have shown a change of roles or replication.
     role_changes: u64,
+    /// How many databases commit without their synchronous standby.
+    committing_alone: usize,
 }
 
 impl Planner<'_> {
@@ -75,6 +77,12 @@ impl Planner<'_> {
             .filter_map(|cluster| engine.holder(cluster))
             .filter(|holder| holder.changes_roles)
             .count();
+        let committing_alone = self
+            .oversight
+            .watched_databases()
+            .filter_map(|cluster| self.oversight.database(cluster))
+            .filter(|database| database.alerts.is_present(AlertKind::LoweredDurability))
+            .count();
 
         ReadinessBasis {
             newest_ended: engine
@@ -84,6 +92,7 @@ impl Planner<'_> {
             open: engine.len(),
             moving,
             role_changes: self.situation.databases.role_changes(),
+            committing_alone,
         }
     }
 
