@@ -26,6 +26,7 @@ from commands import StepError, expect, until
 from evidence import Page, Prediction
 from lab import Lab
 from layouts import DATABASES, Layout
+from limits import STANDBY_PROBATION
 from play import PEERS, SETTLING_TIME, Play, predict, prepare_namespaces
 from scenarios import Scenario
 from synchronous import CHAOS_SYSTEMS
@@ -197,7 +198,8 @@ class ChaosPlay:
             time.sleep(CALM)
             return self._check_protected()
 
-        until("a protected database", stays_protected, seconds=PATIENCE, interval=3)
+        probation = STANDBY_PROBATION if self._lab.system.loses_nothing else 0
+        until("a protected database", stays_protected, seconds=PATIENCE + probation, interval=3)
 
     def _follow_advice(self, tried: set[str]) -> bool:
         """Takes the first new choice of an incident that changes something. Pages refer to `status` for these."""

@@ -15,3 +15,5 @@ HARMLESS_PAUSE = 5
 # How long commits may wait for a lost synchronous standby, and how long if the leader site is lost with it.
 STANDBY_STALL = 8
 STANDBY_REGION_STALL = 15
+# How long a standby must keep up before commits wait for it again.
+STANDBY_PROBATION = 30
