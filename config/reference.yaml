@@ -389,6 +389,10 @@ clusters:
   invoices-db:
     postgres:                   # without Patroni
       across: {eu-west: ["host=10.1.0.19 user=pointsman"], us-east: ["host=10.2.0.19 user=pointsman"]}
+      monitor:                  # the login of the checks, so that a witness needs no other one;
+                                # default: the login of the workflows
+        user: pointsman_monitor # required; a role with pg_read_all_stats, which no fence shuts out
+        password: {file: secrets/monitor}    # a secret; default: none is sent
       heartbeat:                # checks commit on the primary, to find a disk that is full or hangs;
                                 # default: they only read
         user: pointsman_heartbeat            # required; an ordinary role, also in `application.roles`
@@ -585,6 +589,9 @@ clusters:
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1000     # how many of its transactions may be lost; default: 1000
       maximum_lag_time_on_failover: 10s # as with postgres
+      monitor:                  # as with postgres
+        user: pointsman_monitor # required; docs/how-to/fail-over-mysql.md lists its privileges
+        password: {file: secrets/monitor}    # a secret; default: none is sent
       heartbeat:                # checks commit on the primary, not in the binary log; default: only reads
         user: pointsman_heartbeat            # required; a user that `read_only` stops
         password: {file: secrets/heartbeat}  # a secret; default: none is sent
@@ -637,6 +644,9 @@ clusters:
         us-east: ["redis1.us.example.com:6379"]
       user: pointsman           # default: the default user; permissions: docs/how-to/fail-over-redis.md
       password: {credential: redis}          # a secret; default: no login
+      monitor:                  # as with postgres
+        user: pointsman_monitor # required; with +info and +function|list
+        password: {file: secrets/monitor}    # required; a secret
       tls: {ca: tls/redis-ca.pem}            # enables TLS, with `ca`, `cert` and `key`; default: clear text
       time_to_truth: 40s        # the cluster is lost after this long without a primary; default: 10s, plus
                                 # the Sentinels' `down_after`

@@ -143,6 +143,7 @@ fn read_secrets(config: &Config) -> Done {
     let places: BTreeSet<String> = config
         .secrets
         .iter()
+        .filter(|place| !pointsman_io::is_withheld(config, place))
         .filter_map(|place| read_secret_now(place).err())
         .map(|failure| format!("{}\n", failure.description))
         .collect();

@@ -42,6 +42,7 @@ fn options(password: Option<SecretRef>) -> PostgresOptions {
         patroni: None,
         unreachable_writer: UnreachableWriter::Ask,
         crashing_writer: Default::default(),
+        monitor: None,
         heartbeat: None,
         maximum_lag: MaximumLag::default(),
         application: Application::default(),

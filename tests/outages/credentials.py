@@ -36,12 +36,15 @@ SIGN_BRIEFLY = f"""
 def password_rotated(lab: Lab) -> Iterator[None]:
     """The sites keep the old password."""
 
-    def set_password(password: str) -> None:
-        lab.hosts[WRITER].shell(PSQL, stdin=f"ALTER ROLE pointsman PASSWORD '{password}'")
+    def set_password(role: str, password: str) -> None:
+        lab.hosts[WRITER].shell(PSQL, stdin=f"ALTER ROLE {role} PASSWORD '{password}'")
 
-    set_password("rotated")
+    files = {"pointsman": "db.password", "pointsman_monitor": "monitor.password"}
+    for role in files:
+        set_password(role, "rotated")
     yield
-    set_password(lab.sites[0].read(f"{DIRECTORY}/db.password").strip())
+    for role, file in files.items():
+        set_password(role, lab.sites[0].read(f"{DIRECTORY}/{file}").strip())
 
 
 def issue_client_certificate(lab: Lab, days: int) -> None:

@@ -152,7 +152,7 @@ class Play:
         if self.trial.scenario.by_hand:
             by_hand.install(self.lab)
         else:
-            install(self.lab, self.trial.choices("order"))
+            install(self.lab, self.trial.choices("order"), self.trial.scenario.adapt)
         self.clients.start(partial(order_by_name, self.web_servers))
 
     def bound(self) -> float | None:

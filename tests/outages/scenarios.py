@@ -12,12 +12,14 @@ import guards
 import history
 import maintenance
 import partitions
+import powers
 import synchronous
 import units
 import upgrades
 from application import Health
 from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site, powered_off
 from guard_steps import Interruption
+from installation import Adaptation
 from judge import Flag, Outcome
 from lab import Lab
 from layouts import SEPARATE_HOSTS, WITH_WITNESS, Layout, Node, Place
@@ -83,6 +85,8 @@ class Scenario:
     # False if it takes so much CPU or time that the default run leaves it out.
     is_sampled: bool = True
     known: tuple[KnownFailure, ...] = ()
+    # Edits the directory that `init` has written.
+    adapt: Adaptation | None = None
     # Installs with the manual steps instead of bundles.
     by_hand: bool = False
     # False if the fault installs bundles, which would undo the history's edits at the sites.
@@ -221,6 +225,23 @@ def on_shared_disk(name: str, fault: Fault, before_boot: Callable[[Lab], None]) 
     return on_three_hosts(
         Scenario(name, fault, FAIL_OVER, WRITER_CANNOT_COMMIT, before_boot=before_boot, known=(known,))
     )
+
+
+def of_powers(system: type[System]) -> list[Scenario]:
+    """What each host cannot do, in a new installation and in one that had a single password."""
+    prefix = "" if system is Postgresql else f"{system.name}-"
+    # Redis has no guards.
+    right = (None, Outcome.STAY) if system is RedisSentinel else (Outcome.STAY, None)
+    tried = Scenario(
+        f"{prefix}powers-tried",
+        powers.tried,
+        right,
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        health=(Health.WEB,),
+        has_history=False,
+        system=system,
+    )
+    return [tried, replace(tried, name=f"{prefix}powers-divided", fault=powers.divided, adapt=powers.share_one_password)]
 
 
 def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
@@ -528,6 +549,16 @@ SCENARIOS = [
         layouts=(Layout.TWO_DATA_CENTRES,),
         by_hand=True,
         has_history=False,
+    ),
+    *of_powers(Postgresql),
+    *of_powers(Mariadb),
+    *of_powers(RedisSentinel),
+    replace(
+        of_powers(Postgresql)[0],
+        name="upgrade-of-roles",
+        fault=powers.divided_after_upgrade,
+        before_boot=upgrades.install_earlier_release,
+        needs_earlier_release=True,
     ),
     power_cut_during_upgrade("upgrade-of-sites", upgraded_hosts=2),
     power_cut_during_upgrade("upgrade-of-guards", upgraded_hosts=4),

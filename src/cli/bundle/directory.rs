@@ -12,11 +12,13 @@ use pointsman_bundle::{
 };
 use pointsman_config::{Config, literal_secrets, yaml};
 use pointsman_decide::Setup;
+use pointsman_io::NEXT_PASSWORD_SUFFIX;
 use pointsman_scaffold::{AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, REJOIN_PASSWORD};
 use pointsman_sys::{self as sys, ConfigFile, ConfigFiles};
 
 use crate::cli::args::CONFIG;
 use crate::cli::exit::Exit;
+use crate::cli::text::complain;
 
 /// A file for a bundle.
 pub(super) struct HostFile {
@@ -183,13 +185,20 @@ impl OperatorDirectory {
             let [certificate, _] = server.guard_identity();
             issued.contains_key(&certificate) || self.has(&certificate)
         };
-        let mut readers = files_of_host(host, &self.mentions, has_identity);
+        let mut readers = files_of_host(host, self.config(), &self.mentions, has_identity);
+        for (name, reader) in readers.clone() {
+            readers.insert(name + NEXT_PASSWORD_SUFFIX, reader);
+        }
         for (name, reader) in self.unnamed_files(host) {
             readers.entry(name).or_insert(reader);
         }
         if host.site.is_some() {
             let each = self.public.iter();
             readers.extend(each.map(|name| (name.clone(), self.reader_at_site(host, name))));
+        }
+
+        if host.is_witness {
+            self.warn_of_written_secrets(host);
         }
 
         let mut files = BTreeMap::new();
@@ -220,6 +229,23 @@ impl OperatorDirectory {
             }
         }
         Ok(files)
+    }
+
+    fn warn_of_written_secrets(&self, witness: &HostPlan) {
+        for source in self.sites[0].sources.texts.values() {
+            let secrets = literal_secrets(source);
+            let Some(secret) = secrets.iter().find(|it| !it.is_in_comment) else {
+                continue;
+            };
+
+            let line = 1 + source.text()[..secret.range.start].matches('\n').count();
+            complain(&format!(
+                "warning: {}:{line} has a secret, so the witness {} gets it too. Move it to a file \
+                 of its own, and write `{{file: NAME}}` there",
+                source.name(),
+                witness.name
+            ));
+        }
     }
 
     /// Sites compare their configurations, so each gets the secrets that are written in them.

@@ -70,8 +70,7 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
     };
 
     // The bundle of a witness lacks the secrets that only the other sites use.
-    let config = &setup.config;
-    if config.observers.contains(&config.site.name) && config.observers.len() < config.sites.len() {
+    if setup.config.is_witness() {
         let is_withheld = |path: &PathBuf| secrets.clone().any(|it| it == *path) && !path.exists();
         defects.retain(|(path, _)| !is_withheld(path));
     }

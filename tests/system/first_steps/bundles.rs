@@ -61,7 +61,12 @@ fn each_secret_reaches_only_the_hosts_that_use_it() {
         ["fra1", "nyc1", "localhost"]
     );
     assert_eq!(holders("rejoin.password"), ["127.0.1.1", "localhost"]);
-    assert_eq!(holders("db.password"), HOSTS);
+    assert_eq!(
+        holders("db.password"),
+        ["fra1", "nyc1", "127.0.1.1", "localhost"]
+    );
+    assert_eq!(holders("monitor.password"), HOSTS);
+    assert_eq!(holders("heartbeat.password"), HOSTS);
 
     let kept = succeed(at, "ls console.token *.key authority/*.key").out;
     assert_eq!(kept.lines().count(), 7, "{kept}");
@@ -185,6 +190,76 @@ fn the_files_of_an_edit_reach_the_sites_and_its_secrets_no_database_host() {
     assert_eq!(manifest.files["pointsman.yaml"].reader, FileReader::Daemon);
     assert!(manifest.files["check.sh"].is_executable);
     assert!(manifest.directories.contains(&"empty".to_owned()));
+}
+
+#[test]
+fn a_witness_gets_only_the_secrets_of_its_checks_and_loads_without_the_others() {
+    let scratch = init("");
+    let at = scratch.path();
+    succeed(
+        at,
+        "openssl rand -base64 32 >tsig && for name in cookie traces scale probe db.password.next \
+         monitor.password.next; do openssl rand -hex 16 >$name; done",
+    );
+    let more = "keys: {transfer: {algorithm: hmac-sha256, secret: {file: tsig}}}\n\
+         traces: {url: 'http://127.0.0.1:1/', headers: {authorization: {file: traces}}}\n\
+         services:\n";
+    edit(at, "pointsman.yaml", "services:\n", more);
+    let cookies = "dns: {cookies: {secrets: [{file: cookie}]}, resolvers";
+    edit(at, "pointsman.yaml", "dns: {resolvers", cookies);
+    let region = "    capacity_hook: {url: 'http://127.0.0.1:1/', headers: {token: {file: scale}}}\n    \
+         layers:\n      reach: [{exec: {argv: [/bin/true], env: {TOKEN: {file: probe}}}}]\n";
+    edit(at, "pointsman.yaml", "    layers:\n", region);
+    succeed(at, "pointsman bundle");
+
+    let witness_has = |file: &str| {
+        let secret = fs::read_to_string(at.join(file)).unwrap();
+        let holders = holders_of(at, &secret);
+        assert!(holders.contains(&"fra1"), "{file}");
+        holders.contains(&"lon1")
+    };
+    for file in ["tsig", "cookie", "traces", "scale", "db.password.next"] {
+        assert!(!witness_has(file), "{file}");
+    }
+    for file in ["probe", "monitor.password.next"] {
+        assert!(witness_has(file), "{file}");
+    }
+
+    succeed(at, "mkdir witness && tar xf hosts/lon1.tar -C witness");
+    let check = |site: &str| {
+        let command =
+            format!("pointsman -c witness/files/pointsman.yaml --site {site} check --secrets");
+        run(at, &command)
+    };
+    let as_witness = check("lon1");
+    assert!(as_witness.succeeded(), "{as_witness}");
+    assert!(!check("fra1").succeeded());
+}
+
+#[test]
+fn a_witness_keeps_a_password_that_its_checks_share_and_doctor_warns() {
+    let scratch = init("");
+    let at = scratch.path();
+    let doctor = format!(
+        "pointsman -c pointsman.yaml --site fra1 {}",
+        doctor_of("survival")
+    );
+    let is_warned = || {
+        let found = findings(&run(at, &doctor));
+        found.iter().any(|it| it["kind"] == "shared_password")
+    };
+    assert!(!is_warned());
+
+    let password = fs::read_to_string(at.join("db.password")).unwrap();
+    for change in [
+        "s/heartbeat.password/db.password/",
+        "/^ *heartbeat:/d; /^ *monitor:/d",
+    ] {
+        succeed(at, &format!("sed -i '{change}' pointsman.yaml"));
+        succeed(at, "pointsman bundle");
+        assert_eq!(holders_of(at, &password), HOSTS, "{change}");
+        assert!(is_warned(), "{change}");
+    }
 }
 
 #[test]

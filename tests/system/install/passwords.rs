@@ -23,7 +23,8 @@ fn assert_passwords_work_and_are_hidden(machine: &Machine) {
 
     for (role, file) in [
         ("pointsman", "db.password"),
-        ("pointsman_heartbeat", "db.password"),
+        ("pointsman_monitor", "monitor.password"),
+        ("pointsman_heartbeat", "heartbeat.password"),
         ("pointsman_rejoin", "rejoin.password"),
     ] {
         let password = machine.succeed(&format!("cat {OPERATOR}/{file}"));

@@ -70,7 +70,7 @@ pub use net::Net;
 pub use pointsman_base::{Late, show_measured as show};
 pub use replace::replace_file;
 pub use resolve::Resolver;
-pub use secret::{read_secret, read_secret_now};
+pub use secret::{NEXT_PASSWORD_SUFFIX, is_withheld, read_secret, read_secret_now};
 pub use tls::{Trust, TrustFiles, not_after};
 pub use tls_refusal::explain_tls_failure;
 pub use tokens::{TokenPlace, Tokens};

@@ -32,6 +32,7 @@ use super::{
 use crate::failure;
 use crate::meter::Meter;
 use crate::reserved_sessions::ReserveKey;
+use crate::secret::next_password;
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
 const SESSION_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -300,6 +301,26 @@ impl Session {
     /// # Errors
     /// The server cannot be reached, rejects the login, or the contact's budget is used up.
     pub async fn open(
+        contact: &mut Contact,
+        net: &Net,
+        login: &Login<'_>,
+    ) -> Result<Self, SqlFailure> {
+        let refusal = match Self::open_with_password(contact, net, login).await {
+            Err(error) if error.is(&SqlState::INVALID_PASSWORD) => error,
+            opened => return opened,
+        };
+        let Some(next) = next_password(login.password, contact.deadline()).await else {
+            return Err(refusal);
+        };
+
+        let login = Login {
+            password: Some(&next),
+            ..*login
+        };
+        Box::pin(Self::open_with_password(contact, net, &login)).await
+    }
+
+    async fn open_with_password(
         contact: &mut Contact,
         net: &Net,
         login: &Login<'_>,

@@ -10,10 +10,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pointsman_agent::{Agents, Guards};
-use pointsman_base::{Mono, SecretRef};
-use pointsman_config::{Config, Reached, RemoteAgent};
+use pointsman_base::Mono;
+use pointsman_config::Config;
 use pointsman_decide::{ChannelTest, Daemon, ReadinessBasis, Setup};
-use pointsman_io::{Clock, Net};
+use pointsman_io::{Clock, Net, is_withheld};
 use pointsman_log::{info, warn};
 use pointsman_workflow::{Readiness, StageTests};
 use tokio::sync::{Mutex, mpsc};
@@ -174,7 +174,7 @@ impl Tester {
             }
             return Some(());
         }
-        if is_witness_without_tokens(&setup.config) {
+        if is_witness_without_secrets(&setup.config) {
             self.requests.clear();
             return Some(());
         }
@@ -339,20 +339,10 @@ impl Tester {
     }
 }
 
-/// Whether this site is a witness that was not given the tokens of the agents. It runs no workflow,
-/// and its tests could only report the missing tokens.
-fn is_witness_without_tokens(config: &Config) -> bool {
-    let lacks_token = |agent: &RemoteAgent| match &agent.reached {
-        Reached::Http {
-            token: SecretRef::File(path),
-            ..
-        } => !path.exists(),
-        Reached::Http { .. } | Reached::Bus { .. } => false,
-    };
-
-    config.observers.contains(&config.site.name)
-        && config.observers.len() < config.sites.len()
-        && config.agents.values().any(lacks_token)
+/// Whether this site is a witness that was not given the secrets of the workflows. It runs none, and
+/// its tests could only report the missing secrets.
+fn is_witness_without_secrets(config: &Config) -> bool {
+    config.secrets.iter().any(|it| is_withheld(config, it))
 }
 
 fn new_agents(config: &Config) -> Agents {

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use pointsman_base::{Diagnostics, Secret};
 use pointsman_config::{Config, CookieHandling};
-use pointsman_io::read_secret_now;
+use pointsman_io::{is_withheld, read_secret_now};
 use pointsman_table::{COOKIE_SECRET_OCTETS, CookieSecret};
 use ring::rand::SystemRandom;
 
@@ -33,6 +33,7 @@ pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> 
                         .help("`openssl rand -hex 16` makes one");
                 }
             },
+            Err(_) if is_withheld(config, place) => secrets.extend(random_secret()),
             Err(why) => {
                 diagnostics.error(location, why.description);
             }

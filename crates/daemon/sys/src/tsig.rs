@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, from_base64};
 use pointsman_config::Config;
-use pointsman_io::read_secret_now;
+use pointsman_io::{is_withheld, read_secret_now};
 use pointsman_transfer::{NamedSecret, SECRET_OCTETS_MIN, TsigKeys};
 
 /// Reads the secret of every key that the configuration names.
@@ -17,6 +17,7 @@ pub(super) fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagn
     for key in &config.keys {
         let secret = match read_secret_now(&key.secret) {
             Ok(secret) => secret,
+            Err(_) if is_withheld(config, &key.secret) => continue,
             Err(why) => {
                 diagnostics.error(&key.place, format!("key {}: {}", key.name, why.description));
                 continue;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use pointsman_base::{SecretRef, Timestamp, Token};
 use pointsman_cluster::{Attachments, Branches, SemiSync, WriterLog};
 use pointsman_config::{
-    CloudService, DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, PatroniRest,
-    ProductProperties, Reached, RedisSentinels, UnreachableWriter,
+    CloudService, DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MONITOR_USER, MaximumLag,
+    PatroniRest, ProductProperties, Reached, RedisSentinels, UnreachableWriter,
 };
 use serde::{Deserialize, Serialize};
 
@@ -397,7 +397,18 @@ impl DatabaseOp {
 
     /// The ordinary roles that keep their login if the configuration lists no application roles.
     pub fn unfenced_roles(&self) -> Vec<String> {
-        [self.provider_roles(), &self.application.readers].concat()
+        let mut roles = [self.provider_roles(), &self.application.readers].concat();
+        roles.extend(self.monitor_roles());
+        roles
+    }
+
+    /// The roles as which the checks of any site may log in, apart from the workflows' own.
+    pub fn monitor_roles(&self) -> impl Iterator<Item = String> {
+        let configured = self.application.monitor.as_deref();
+        configured
+            .into_iter()
+            .chain([MONITOR_USER])
+            .map(str::to_owned)
     }
 
     /// Whether Patroni, an operator or Sentinels may promote a listed standby in the writer's
@@ -520,6 +531,9 @@ pub struct ApplicationOp {
     /// PostgreSQL: the roles that only read, which keep their login.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readers: Vec<String>,
+    /// PostgreSQL: the role of the checks, which keeps its login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub monitor: Option<Box<str>>,
     /// A role and its password, with which the agent proves that a write is refused.
     pub proof: Option<(String, Option<SecretRef>)>,
     /// The database they write to.

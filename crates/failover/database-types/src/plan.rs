@@ -167,6 +167,7 @@ fn with_product_settings(op: DatabaseOp, database: DatabaseOptions<'_>) -> Datab
             application: ApplicationOp {
                 roles: settings.application.roles.clone(),
                 readers: settings.application.readers.clone(),
+                monitor: settings.monitor.as_ref().map(|it| it.user.as_str().into()),
                 proof: settings.application.proof.clone(),
                 database: settings.application.database.clone().map(Into::into),
             },

@@ -404,6 +404,7 @@ mod tests {
             patroni: None,
             unreachable_writer: UnreachableWriter::Ask,
             crashing_writer: Default::default(),
+            monitor: None,
             heartbeat: None,
             maximum_lag: MaximumLag::default(),
             application: Application::default(),

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use pointsman_scaffold::grants::{HEARTBEAT_USER, REJOIN_USER, USER};
+use pointsman_scaffold::grants::{HEARTBEAT_USER, MONITOR_USER, REJOIN_USER, USER};
 
 /// A server's settings, as it reports them.
 pub type ReportedSettings = BTreeMap<String, String>;
@@ -130,14 +130,19 @@ pub struct AdmittedHosts {
 }
 
 impl AdmittedHosts {
-    /// The lines for `pg_hba.conf`. `kind` is `host` or `hostssl`.
-    pub fn postgres_rules(&self, kind: &str, method: &str) -> String {
+    /// The lines for `pg_hba.conf`. `kind` is `host` or `hostssl`. `has_monitor`: the checks have a
+    /// role of their own.
+    pub fn postgres_rules(&self, kind: &str, method: &str, has_monitor: bool) -> String {
         let rule = |database: &str, users: &str, address: &IpAddr| {
             let length = if address.is_ipv4() { 32 } else { 128 };
             format!("{kind} {database} {users} {address}/{length} {method}\n")
         };
 
-        let users = format!("{USER},{HEARTBEAT_USER}");
+        let users = if has_monitor {
+            format!("{USER},{MONITOR_USER},{HEARTBEAT_USER}")
+        } else {
+            format!("{USER},{HEARTBEAT_USER}")
+        };
         let checks = self.all.iter().map(|it| rule("all", &users, it));
         let copies = self.servers.iter().flat_map(|address| {
             ["all", "replication"].map(|database| rule(database, REJOIN_USER, address))
@@ -192,7 +197,7 @@ mod tests {
             servers: [server].into(),
         };
         assert_eq!(
-            admitted.postgres_rules("host", "scram-sha-256"),
+            admitted.postgres_rules("host", "scram-sha-256", false),
             "host all pointsman,pointsman_heartbeat 192.0.2.1/32 scram-sha-256\n\
              host all pointsman,pointsman_heartbeat 2001:db8::1/128 scram-sha-256\n\
              host all pointsman_rejoin 192.0.2.1/32 scram-sha-256\n\

@@ -142,6 +142,7 @@ pub enum Kind {
     NeedsApproval,
     NotSurvived,
     NotCovered,
+    SharedPassword,
     /// A problem that `status` shows too.
     #[serde(untagged)]
     Problem(ProblemKind),

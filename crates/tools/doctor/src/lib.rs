@@ -14,6 +14,7 @@ pub mod dns;
 pub mod etcd;
 pub mod files;
 mod finding;
+mod logins;
 mod report;
 pub mod survival;
 

@@ -13,7 +13,7 @@ use pointsman_workflow::{Rehearsal, Rehearsals, Survival, Workflow};
 
 use crate::Urgency::{Error, Note, Warning};
 use crate::finding::Part;
-use crate::{Diagnosis, Kind, coverage};
+use crate::{Diagnosis, Kind, coverage, logins};
 
 /// Why the clients of a service stay in a lost region.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +55,7 @@ pub fn of_each_outage(
         .chain(of_regions)
         .chain(twins(&setup.config))
         .chain(coverage::unset_keys(setup))
+        .chain(logins::shared_with_checks(setup))
         .collect()
 }
 

@@ -9,10 +9,10 @@ use crate::answers::Etcd;
 use crate::blueprint::{API_PORT, Agent, ApplicationKind, Blueprint, DnsListen, SERVING_PORT};
 use crate::database::{DatabaseServers, System};
 use crate::file_names::{
-    AGENT_CERTIFICATE, API_CERTIFICATE, API_KEY, CA, CHANNEL_SECRET, CONSOLE_TOKEN, PASSWORD,
-    REJOIN, REJOIN_PASSWORD, WORKFLOW,
+    AGENT_CERTIFICATE, API_CERTIFICATE, API_KEY, CA, CHANNEL_SECRET, CONSOLE_TOKEN,
+    HEARTBEAT_PASSWORD, MONITOR_PASSWORD, PASSWORD, REJOIN, REJOIN_PASSWORD, WORKFLOW,
 };
-use crate::grants::REJOIN_USER;
+use crate::grants::{MONITOR_USER, REJOIN_USER};
 use crate::values::{ConsoleLogin, Host, Label, NameServer};
 use crate::yaml::{list, scalar};
 
@@ -345,6 +345,10 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
     }
 
     out += &format!("      password: {{file: {PASSWORD}}}\n");
+    out += &format!(
+        "      monitor: {{user: {MONITOR_USER}, password: {{file: {MONITOR_PASSWORD}}}}}   # the \
+         checks' login\n"
+    );
     if let Some(ca) = database.ca.as_ref().map(|ca| scalar(ca.display())) {
         out += &if has_conninfo {
             format!("      ca: {ca}\n")
@@ -387,7 +391,7 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
     }
     if product.supports_heartbeat {
         out += &format!(
-            "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {PASSWORD}}}}}   # or \
+            "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {HEARTBEAT_PASSWORD}}}}}   # or \
              cannot commit\n"
         );
     }

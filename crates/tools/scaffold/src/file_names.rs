@@ -9,8 +9,14 @@ pub(crate) const SCENARIOS: &str = "scenarios.yaml";
 
 pub(crate) const DELEGATION: &str = "parent-records.txt";
 
-/// The password of the database user that checks and moves the database.
+/// The password of the database user that moves the database.
 pub const PASSWORD: &str = "db.password";
+
+/// The password of the database user that checks the database.
+pub const MONITOR_PASSWORD: &str = "monitor.password";
+
+/// The password of the database user that tests whether the writer can commit.
+pub const HEARTBEAT_PASSWORD: &str = "heartbeat.password";
 
 pub(crate) const REJOIN: &str = "rejoin.yaml";
 

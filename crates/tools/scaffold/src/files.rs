@@ -6,9 +6,10 @@ use crate::blueprint::Blueprint;
 use crate::database::{DatabaseServers, System};
 use crate::file_names::{
     AGENT_CERTIFICATE, AGENT_KEY, AGENT_TOKEN, API_CERTIFICATE, API_KEY, CHANNEL_SECRET,
-    CONFIGURATION, CONSOLE_TOKEN, DELEGATION, INVENTORY, PASSWORD, PATRONI_PASSWORD, REJOIN,
-    REJOIN_PASSWORD, SCENARIOS, SENTINEL_PASSWORD, WORKFLOW,
+    CONFIGURATION, CONSOLE_TOKEN, DELEGATION, HEARTBEAT_PASSWORD, INVENTORY, MONITOR_PASSWORD,
+    PASSWORD, PATRONI_PASSWORD, REJOIN, REJOIN_PASSWORD, SCENARIOS, SENTINEL_PASSWORD, WORKFLOW,
 };
+use crate::grants::Password;
 use crate::values::ConsoleLogin;
 use crate::{configuration, grants, inventory, workflow, zone};
 
@@ -244,12 +245,25 @@ impl Blueprint {
             "creates users; delete it after use"
         };
         let own = password(source)?;
-        let mut files = vec![File::secret(
-            PASSWORD,
-            "a new password for the database user",
-            &own,
-            BOTH,
-        )];
+        let monitor = password(source)?;
+        let heartbeat = password(source)?;
+        let mut files = vec![
+            File::secret(PASSWORD, "a new password for failovers", &own, BOTH),
+            File::secret(
+                MONITOR_PASSWORD,
+                "a new password for checks",
+                &monitor,
+                &[Reader::Daemon],
+            ),
+        ];
+        if database.system.properties().supports_heartbeat {
+            files.push(File::secret(
+                HEARTBEAT_PASSWORD,
+                "a new password for test commits",
+                &heartbeat,
+                &[Reader::Daemon],
+            ));
+        }
 
         let mut statements = String::new();
         if database.system == System::Postgres {
@@ -259,7 +273,12 @@ impl Blueprint {
             System::Postgres => source.scram_verifier(password),
             System::Mysql | System::Mariadb | System::Redis => password.to_owned(),
         };
-        statements += &grants::statements(database.system, Some(&credential(&own)));
+        statements += &grants::statements(
+            database.system,
+            Password::Is(&credential(&own)),
+            Password::Is(&credential(&heartbeat)),
+        );
+        statements += &grants::monitor(database.system, Password::Is(&credential(&monitor)));
         if self.has_agents() {
             let rejoin = password(source)?;
             let readers = if database.system == System::Postgres {
@@ -273,7 +292,7 @@ impl Blueprint {
                 &rejoin,
                 readers,
             ));
-            statements += &grants::rejoin(database.system, Some(&credential(&rejoin)));
+            statements += &grants::rejoin(database.system, Password::Is(&credential(&rejoin)));
         }
 
         files.push(File::secret(

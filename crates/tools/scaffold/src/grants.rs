@@ -3,13 +3,13 @@
 use std::net::IpAddr;
 
 use pointsman_config::HostPort;
+pub use pointsman_config::MONITOR_USER;
 use pointsman_workflow::quoted;
 
-use crate::acl::REDIS;
+use crate::acl::{OF_CHECKS, REDIS};
 use crate::database::{DatabaseServers, System};
-use crate::file_names::{PASSWORD, REJOIN_PASSWORD};
 
-/// The user that checks and moves the database.
+/// The user that moves the database.
 pub const USER: &str = "pointsman";
 /// The user that tests whether the writer can commit.
 pub const HEARTBEAT_USER: &str = "pointsman_heartbeat";
@@ -54,6 +54,22 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON pointsman.heartbeat TO pointsman_heartbe
 REVOKE pointsman FROM CURRENT_USER;
 ";
 
+/// `pg_monitor` would also show all settings, such as the password in `primary_conninfo`.
+const POSTGRES_MONITOR: &str = "\
+GRANT pg_read_all_stats TO pointsman_monitor;
+DO $$ BEGIN
+  GRANT EXECUTE ON FUNCTION pg_ls_waldir(), pg_ls_archive_statusdir() TO pointsman_monitor;
+EXCEPTION WHEN insufficient_privilege THEN
+  RAISE WARNING 'pointsman_monitor may not list the WAL, so the checks do not watch its archive';
+END $$;
+GRANT pointsman TO CURRENT_USER;
+CREATE SCHEMA IF NOT EXISTS pointsman AUTHORIZATION pointsman;
+GRANT USAGE ON SCHEMA pointsman TO pointsman_monitor;
+GRANT SELECT ON ALL TABLES IN SCHEMA pointsman TO pointsman_monitor;
+ALTER DEFAULT PRIVILEGES FOR ROLE pointsman IN SCHEMA pointsman GRANT SELECT ON TABLES TO pointsman_monitor;
+REVOKE pointsman FROM CURRENT_USER;
+";
+
 const MYSQL_HEARTBEAT: &str = "\
 CREATE DATABASE IF NOT EXISTS pointsman;
 CREATE TABLE pointsman.heartbeat (site VARCHAR(190), slot INT, written_at DATETIME(6), PRIMARY KEY (site, slot)) ENGINE = InnoDB;
@@ -81,27 +97,41 @@ pub(crate) fn file_name(system: System) -> &'static str {
     }
 }
 
+/// A password in a statement.
+#[derive(Clone, Copy)]
+pub enum Password<'a> {
+    /// The name of its file. The statement is for display, and is invalid so that pasting it creates
+    /// no user with a known password.
+    InFile(&'a str),
+    /// A text that needs no escapes. For PostgreSQL it is a SCRAM verifier, because
+    /// `pg_stat_statements` keeps the text of a statement.
+    Is(&'a str),
+}
+
+impl Password<'_> {
+    fn written(self, system: System) -> String {
+        match self {
+            Self::InFile(name) => format!("[from {name}]"),
+            Self::Is(text) if system == System::Redis => format!(">{text}"),
+            Self::Is(text) => format!("'{text}'"),
+        }
+    }
+}
+
 /// The statements for [`USER`] and [`HEARTBEAT_USER`].
-///
-/// `password` must need no escapes. For PostgreSQL it is a SCRAM verifier, because
-/// `pg_stat_statements` keeps the text of a statement. Without it the statements are for display,
-/// and are invalid so that pasting them creates no user with a known password.
-pub fn statements(system: System, password: Option<&str>) -> String {
-    let password = match password {
-        None => format!("[from {PASSWORD}]"),
-        Some(text) if system == System::Redis => format!(">{text}"),
-        Some(text) => format!("'{text}'"),
-    };
+pub fn statements(system: System, own: Password<'_>, heartbeat: Password<'_>) -> String {
+    let password = own.written(system);
+    let heartbeat = heartbeat.written(system);
     let mysql = format!(
         "CREATE USER pointsman@'%' IDENTIFIED BY {password};\n\
          GRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';\n\
-         CREATE USER pointsman_heartbeat@'%' IDENTIFIED BY {password};\n{MYSQL_HEARTBEAT}"
+         CREATE USER pointsman_heartbeat@'%' IDENTIFIED BY {heartbeat};\n{MYSQL_HEARTBEAT}"
     );
     match system {
         System::Postgres => {
             format!(
                 "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD {password};\n\
-                 CREATE ROLE pointsman_heartbeat LOGIN PASSWORD {password};\n\
+                 CREATE ROLE pointsman_heartbeat LOGIN PASSWORD {heartbeat};\n\
                  {POSTGRES}{POSTGRES_HEARTBEAT}"
             )
         }
@@ -111,13 +141,31 @@ pub fn statements(system: System, password: Option<&str>) -> String {
     }
 }
 
-/// The statements for [`REJOIN_USER`], which can read all data and therefore has its own password.
-/// `password` is as for [`statements`].
-pub fn rejoin(system: System, password: Option<&str>) -> String {
-    let password = password.map_or_else(
-        || format!("[from {REJOIN_PASSWORD}]"),
-        |text| format!("'{text}'"),
-    );
+/// The statements for [`MONITOR_USER`]. They must follow those for [`USER`].
+pub fn monitor(system: System, password: Password<'_>) -> String {
+    let password = password.written(system);
+    let mysql = |privilege| {
+        format!(
+            "CREATE USER {MONITOR_USER}@'%' IDENTIFIED BY {password};\n\
+             GRANT {privilege} ON *.* TO {MONITOR_USER}@'%';\n\
+             GRANT SELECT ON pointsman.* TO {MONITOR_USER}@'%';\n"
+        )
+    };
+    match system {
+        System::Postgres => {
+            format!("CREATE ROLE {MONITOR_USER} LOGIN PASSWORD {password};\n{POSTGRES_MONITOR}")
+        }
+        System::Mysql => mysql("REPLICATION CLIENT"),
+        System::Mariadb => mysql("REPLICA MONITOR"),
+        System::Redis => {
+            format!("ACL SETUSER {MONITOR_USER} on {password} {OF_CHECKS}\nCONFIG REWRITE\n")
+        }
+    }
+}
+
+/// The statements for [`REJOIN_USER`], which can read all data.
+pub fn rejoin(system: System, password: Password<'_>) -> String {
+    let password = password.written(system);
     let mysql = |privileges| {
         format!(
             "CREATE USER {REJOIN_USER}@'%' IDENTIFIED BY {password};\n\

@@ -236,6 +236,7 @@ impl Binder<'_> {
                 .help(format!("add `{user}` to `application.roles`"));
         }
 
+        self.check_monitor_is_unfenced(&own);
         self.check_readers(&own.application, own.heartbeat.as_ref().map(|it| &it.value));
 
         let elects_locally = own
@@ -264,6 +265,7 @@ impl Binder<'_> {
             patroni: own.patroni.map(|rest| self.patroni_rest(rest)),
             unreachable_writer: own.unreachable_writer,
             crashing_writer: own.crashing_writer,
+            monitor: own.monitor.map(|login| self.monitor(login)),
             heartbeat: own.heartbeat.map(|login| self.heartbeat(login.value)),
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),

@@ -186,6 +186,8 @@ struct Binder<'a> {
     site_lease: Option<Duration>,
     /// The name of this site.
     site: String,
+    /// What this site does.
+    mode: Mode,
     /// Digest of the files.
     digest: u64,
     service_digests: HashMap<String, ServiceDigest>,
@@ -261,6 +263,7 @@ impl<'a> Binder<'a> {
             defaults: Schedule::DEFAULT,
             site_lease: None,
             site: String::new(),
+            mode: Mode::Observe,
             digest: 0,
             service_digests: HashMap::new(),
             unchecked_regions: Vec::new(),
@@ -310,6 +313,7 @@ impl<'a> Binder<'a> {
         let resolvers = self.resolvers(&file.dns);
         let geo = self.geo(file.geo);
         let store = self.store(file.store);
+        self.mode = file.mode.unwrap_or(Mode::Observe);
         self.site_lease = store.etcd.as_ref().map(|etcd| etcd.lease);
         let keys = self.keys(file.keys);
         let names: Vec<String> = sites.iter().map(|site| site.name.value.clone()).collect();
@@ -379,7 +383,7 @@ impl<'a> Binder<'a> {
             .and_then(|url| self.console_url(url));
         Config {
             // The key is required, but may be blank.
-            mode: file.mode.unwrap_or(Mode::Observe),
+            mode: self.mode,
             site,
             sites,
             site_regions: located,

@@ -155,6 +155,11 @@ impl Config {
 }
 
 impl Config {
+    /// Whether this site only checks and votes, while others serve.
+    pub fn is_witness(&self) -> bool {
+        self.observers.contains(&self.site.name) && self.observers.len() < self.sites.len()
+    }
+
     /// The name by which receivers of notifications tell installations apart: the first zone,
     /// without its final dot. `None` if there is no zone.
     pub fn installation_name(&self) -> Option<String> {

@@ -199,6 +199,7 @@ pub struct Postgres {
     pub maximum_lag_time_on_failover: Option<Span>,
     pub replication: Option<Placed<ReplicationMode>>,
     pub without_synchronous_standby: Option<Placed<WithoutStandby>>,
+    pub monitor: Option<Placed<Proof>>,
     pub heartbeat: Option<Placed<Proof>>,
     #[serde(default)]
     pub application: Application,
@@ -324,6 +325,7 @@ pub struct Mysql {
     pub maximum_lag_time_on_failover: Option<Span>,
     pub proof: Option<Proof>,
     pub replication: Option<Proof>,
+    pub monitor: Option<Placed<Proof>>,
     pub heartbeat: Option<Placed<Proof>>,
 }
 
@@ -332,6 +334,7 @@ pub struct Mysql {
 pub struct Redis {
     pub user: Option<Placed<String>>,
     pub password: Option<SecretRef>,
+    pub monitor: Option<Placed<Proof>>,
     pub tls: Option<Tls>,
     #[serde(default)]
     pub unreachable_writer: UnreachableWriter,

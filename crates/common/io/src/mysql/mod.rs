@@ -32,6 +32,10 @@ use pointsman_config::HostPort;
 use super::stream::{Wire, metered, secured, talk};
 use super::{Close, Contact, Failure, Meter, Net, TrustFiles, read_secret};
 use crate::Ending;
+use crate::secret::next_password;
+
+/// The error for a wrong user or password.
+const ACCESS_DENIED: u16 = 1045;
 
 /// Bytes accepted for the login, and for each answer.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
@@ -167,6 +171,26 @@ impl Session {
     /// # Errors
     /// The server cannot be reached, rejects the login, or the contact's budget is used up.
     pub async fn open(
+        contact: &mut Contact,
+        net: &Net,
+        login: &Login<'_>,
+    ) -> Result<Self, MysqlFailure> {
+        let refusal = match Self::open_with_password(contact, net, login).await {
+            Err(error) if error.code == Some(ACCESS_DENIED) => error,
+            opened => return opened,
+        };
+        let Some(next) = next_password(login.password, contact.deadline()).await else {
+            return Err(refusal);
+        };
+
+        let login = Login {
+            password: Some(&next),
+            ..*login
+        };
+        Box::pin(Self::open_with_password(contact, net, &login)).await
+    }
+
+    async fn open_with_password(
         contact: &mut Contact,
         net: &Net,
         login: &Login<'_>,

@@ -4,8 +4,9 @@ use pointsman_config::HostPort;
 use tokio::io::{AsyncWriteExt, BufReader};
 
 use super::{Limits, Login, Reply, connect, invalid_response, read, redact_password, write};
+use crate::secret::next_password;
 use crate::stream::{Wire, talk};
-use crate::{Contact, Failure, Net, read_secret};
+use crate::{Contact, Failure, FailureClass, Net, read_secret};
 
 /// Bytes accepted per session. A workflow that waits reads `INFO` many times a second.
 const SESSION_BYTES_MAX: u64 = 256 << 20;
@@ -36,6 +37,26 @@ impl Session {
     /// The server cannot be reached, rejects the login, speaks another protocol, or does not answer
     /// in time.
     pub async fn open(
+        contact: &mut Contact,
+        net: &Net,
+        login: &Login<'_>,
+    ) -> Result<Self, Failure> {
+        let refusal = match Self::open_with_password(contact, net, login).await {
+            Err(failure) if failure.class == FailureClass::Denied => failure,
+            opened => return opened,
+        };
+        let Some(next) = next_password(login.password, contact.deadline()).await else {
+            return Err(refusal);
+        };
+
+        let login = Login {
+            password: Some(&next),
+            ..*login
+        };
+        Box::pin(Self::open_with_password(contact, net, &login)).await
+    }
+
+    async fn open_with_password(
         contact: &mut Contact,
         net: &Net,
         login: &Login<'_>,

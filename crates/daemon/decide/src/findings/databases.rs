@@ -318,8 +318,13 @@ fn classify(planner: Planner<'_>, database: &Database) -> Option<(TroubleKind, V
         )
     });
 
+    let cluster = &planner.situation.setup.config.clusters[database.scope.id];
+    let password_of_checks = match cluster.kind.monitor() {
+        Some(monitor) => &monitor.password,
+        None => &database.scope.op.password,
+    };
     let uninspected_kind = || TroubleKind::Uninspected {
-        password: database.scope.op.password.as_ref().map(ToString::to_string),
+        password: password_of_checks.as_ref().map(ToString::to_string),
     };
 
     if let Some(writer) = database.writer_with_waiting_commits()

@@ -44,6 +44,7 @@ impl Bench {
             patroni: None,
             unreachable_writer: UnreachableWriter::Ask,
             crashing_writer: Default::default(),
+            monitor: None,
             heartbeat: None,
             maximum_lag: MaximumLag::default(),
             application: Application::default(),

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use pointsman_cluster::{DatabaseFacts, Facts, SemiSync};
-use pointsman_config::{HostPort, MysqlOptions, RestartedWriter};
+use pointsman_config::{HostPort, MysqlLogin, MysqlOptions, RestartedWriter};
 use pointsman_io::mysql::{MysqlFailure, ServerRole, ServerState, Session, Source};
 use pointsman_io::{Contact, Failure, Net};
 
@@ -20,6 +20,7 @@ use super::mysql_session::open;
 const FENCE: &str = "SELECT timeline, stage FROM pointsman.fence ORDER BY timeline DESC LIMIT 1";
 /// There is no such database or table, or this user may not read it.
 const NO_RECORD: [u16; 4] = [1044, 1049, 1142, 1146];
+const TOO_MANY_CONNECTIONS: u16 = 1040;
 
 /// Reads a server's own state.
 pub(super) async fn status(
@@ -30,7 +31,7 @@ pub(super) async fn status(
 ) -> Result<Facts, Failure> {
     let mut contact = Contact::for_login(timeout);
     let asked = async {
-        let mut session = open(&mut contact, net, &options.login, address).await?;
+        let mut session = log_in(&mut contact, net, options, address).await?;
         let state = session.state(&contact).await?;
         let last_move = last_move(&mut session, &contact).await?;
         let is_unwritten =
@@ -67,6 +68,30 @@ pub(super) async fn status(
         .await
         .map(Facts::Database)
         .map_err(|error| error.failure)
+}
+
+async fn log_in(
+    contact: &mut Contact,
+    net: &Net,
+    options: &MysqlOptions,
+    address: &HostPort,
+) -> Result<Session, MysqlFailure> {
+    let Some(monitor) = &options.monitor else {
+        return open(contact, net, &options.login, address).await;
+    };
+
+    let login = MysqlLogin {
+        user: monitor.user.clone(),
+        password: monitor.password.clone(),
+        ..options.login.clone()
+    };
+    match open(contact, net, &login, address).await {
+        // A full server keeps one connection for administrators, such as the workflows' user.
+        Err(error) if error.code == Some(TOO_MANY_CONNECTIONS) && monitor.has_workflow_login => {
+            Box::pin(open(contact, net, &options.login, address)).await
+        }
+        opened => opened,
+    }
 }
 
 /// How long a server has been running.

@@ -1,20 +1,21 @@
 //! PostgreSQL: one new session per member and round, with a single round trip for its queries. At a
 //! standby, the newest session stays open, and answers when the server has no free connection.
 //!
-//! The monitoring role needs no permissions beyond logging in. With `pg_monitor` it also sees the
-//! state of replication connections, and which commits wait for them.
+//! The monitoring role needs no permissions beyond logging in. With `pg_read_all_stats` it also sees
+//! the state of replication connections, and which commits wait for them.
 
 mod attachments;
+mod promotion_reserve;
 
 use std::time::Duration;
 
 use pointsman_cluster::{DatabaseFacts, Facts, LogEnd};
-use pointsman_config::{Application, DatabaseTarget, PostgresOptions};
+use pointsman_config::{DatabaseTarget, MONITOR_USER, PostgresOptions};
 use pointsman_io::postgres::{Login, Session, SqlFailure};
 use pointsman_io::{Contact, Failure, FailureClass, Net};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::types::FromSql;
+use tokio_postgres::types::{FromSql, ToSql};
 
 /// The timeline of a primary is the one that it writes (the first eight digits of the segment's
 /// name); `pg_control_checkpoint` lags behind it until the first checkpoint after a promotion. The
@@ -78,10 +79,11 @@ SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        (SELECT count(*) FROM pg_roles WHERE rolname = ANY ($1::text[])) AS listed,
        (SELECT count(*) FROM pg_roles WHERE rolcanlogin
            AND CASE WHEN cardinality($1::text[]) > 0 THEN rolname = ANY ($1::text[])
-                    ELSE NOT rolsuper AND NOT rolreplication AND rolname <> session_user
+                    ELSE NOT rolsuper AND NOT rolreplication AND rolname NOT IN (session_user, $3::text)
                          AND rolname <> ALL ($2::text[]) END) AS free,
        to_regclass('pointsman.fenced_role') IS NOT NULL AS has_fence,
-       (SELECT rolconnlimit >= 0 FROM pg_roles WHERE rolname = session_user) AS has_connection_limit,
+       (SELECT bool_or(rolconnlimit >= 0) FROM pg_roles WHERE rolname IN (session_user, $3::text))
+           AS has_connection_limit,
        CASE WHEN NOT pg_is_in_recovery() THEN (pg_current_wal_flush_lsn() - '0/0'::pg_lsn)::text END AS flushed,
        CASE WHEN NOT pg_is_in_recovery()
             THEN coalesce(pg_last_wal_replay_lsn() - '0/0'::pg_lsn,
@@ -107,15 +109,19 @@ pub(super) async fn status(
 }
 
 pub(super) fn login<'a>(options: &'a PostgresOptions, target: &'a DatabaseTarget) -> Login<'a> {
+    let (user, password) = match &options.monitor {
+        Some(monitor) => (&monitor.user, &monitor.password),
+        None => (&target.user, &options.password),
+    };
     Login {
         address: &target.address,
         pinned: None,
-        user: &target.user,
+        user,
         database: &target.database,
         tls: target.tls,
         ca: options.ca.as_deref(),
         identity: options.identity.as_ref(),
-        password: options.password.as_ref(),
+        password: password.as_ref(),
         application_name: "pointsman watch",
     }
 }
@@ -135,12 +141,17 @@ async fn ask(
                 return Err(error);
             };
             let asked = read(&reserved, options, target, contact).await;
-            return asked.map(|(facts, _)| facts).map_err(|_| error);
+            let (facts, _) = asked.map_err(|_| error)?;
+            if facts.standby {
+                promotion_reserve::keep(net, options, target, contact.budget());
+            }
+            return Ok(facts);
         }
         Err(error) => {
             // A server that shuts down may be waiting for its sessions to end.
             if error.failure.class != FailureClass::Silent {
                 login.end_reserved(net);
+                promotion_reserve::end(net, options, target);
             }
             return Err(error);
         }
@@ -151,8 +162,10 @@ async fn ask(
     let unneeded = if get(&row, "has_connection_limit") != Some(false) {
         // A reserved session would take one of the role's connections from a promotion.
         login.end_reserved(net);
+        promotion_reserve::end(net, options, target);
         Some(session)
     } else if facts.standby {
+        promotion_reserve::keep(net, options, target, contact.budget());
         login.reserve(net, session)
     } else {
         // If the server has just been promoted, the rest of the promotion may need the reserve.
@@ -170,10 +183,13 @@ async fn read(
     target: &DatabaseTarget,
     contact: &Contact,
 ) -> Result<(DatabaseFacts, Row), SqlFailure> {
-    let Application { roles, readers, .. } = &options.application;
+    let roles = &options.application.roles;
+    let mut unfenced = options.application.readers.clone();
+    unfenced.push(MONITOR_USER.to_owned());
+    let parameters: [&(dyn ToSql + Sync); _] = [roles, &unfenced, &target.user];
     let status = async {
         session
-            .row(STATUS_QUERY, &[roles, readers], contact.deadline())
+            .row(STATUS_QUERY, &parameters, contact.deadline())
             .await
     };
 
@@ -185,7 +201,7 @@ async fn read(
         // The server was promoted while the query ran, so repeat it.
         Err(error) if error.is(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) => {
             session
-                .row(STATUS_QUERY, &[roles, readers], contact.deadline())
+                .row(STATUS_QUERY, &parameters, contact.deadline())
                 .await?
         }
         asked => asked?,

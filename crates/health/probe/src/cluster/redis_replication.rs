@@ -21,8 +21,13 @@ pub(super) async fn status(
         ca: access.ca.clone(),
         identity: access.identity.clone(),
     });
-    let user = options.login.user.as_deref();
-    let password = options.login.password.as_ref();
+    let (user, password) = match &options.monitor {
+        Some(monitor) => (Some(monitor.user.as_str()), monitor.password.as_ref()),
+        None => (
+            options.login.user.as_deref(),
+            options.login.password.as_ref(),
+        ),
+    };
     let mut contact = Contact::new(timeout);
     let mut session = Session::open(
         &mut contact,

@@ -6,9 +6,11 @@ use super::UserStep;
 use crate::blueprint::{API_PORT, Agent, Blueprint};
 use crate::configuration::CLUSTER;
 use crate::database::{DatabaseServers, System};
-use crate::file_names::API_CERTIFICATE;
+use crate::file_names::{
+    API_CERTIFICATE, HEARTBEAT_PASSWORD, MONITOR_PASSWORD, PASSWORD, REJOIN_PASSWORD,
+};
 use crate::files::{File, Reader, secrets_of};
-use crate::grants::{self, REJOIN_USER};
+use crate::grants::{self, Password, REJOIN_USER};
 use crate::values::DatabaseServer;
 
 const POSTGRES: &str = "\
@@ -88,10 +90,15 @@ pub fn rewind_under_patroni(spans_regions: bool) -> &'static str {
 impl Blueprint {
     pub(super) fn prepare_database(&self, database: &DatabaseServers) -> Vec<UserStep> {
         let mut text = "Create the database users.".to_owned();
-        let mut content = grants::statements(database.system, None);
+        let mut content = grants::statements(
+            database.system,
+            Password::InFile(PASSWORD),
+            Password::InFile(HEARTBEAT_PASSWORD),
+        );
+        content += &grants::monitor(database.system, Password::InFile(MONITOR_PASSWORD));
         match database.system {
             System::Postgres => {
-                text += " On every server, pg_hba.conf must admit pointsman and \
+                text += " On every server, pg_hba.conf must admit pointsman, pointsman_monitor and \
                          pointsman_heartbeat from all sites.";
             }
             System::Mysql | System::Mariadb => {}
@@ -108,7 +115,7 @@ impl Blueprint {
         }
 
         if self.has_agents() {
-            content += &grants::rejoin(database.system, None);
+            content += &grants::rejoin(database.system, Password::InFile(REJOIN_PASSWORD));
             if database.system == System::Postgres {
                 text += &format!(
                     " From all database hosts it must admit pointsman and {REJOIN_USER}, the \

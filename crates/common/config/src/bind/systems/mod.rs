@@ -10,6 +10,7 @@ mod consul;
 mod galera;
 mod kafka;
 mod mongodb;
+mod monitor;
 mod mysql;
 mod mysql_gr;
 mod nats;

@@ -44,6 +44,7 @@ impl Binder<'_> {
             unreachable_writer: own.unreachable_writer,
             crashing_writer: own.crashing_writer,
             restarted_writer: own.restarted_writer,
+            monitor: own.monitor.map(|login| self.monitor(login)),
             heartbeat: own.heartbeat.map(|login| self.heartbeat(login.value)),
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),

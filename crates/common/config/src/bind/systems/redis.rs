@@ -20,11 +20,21 @@ impl Binder<'_> {
         own: spec::Redis,
         place: SourceSpan,
     ) {
+        if let Some(monitor) = &own.monitor
+            && monitor.value.password.is_none()
+        {
+            self.diagnostics.error(
+                &monitor.place,
+                "a Redis `user` needs a password: give `password` too",
+            );
+        }
+
         let options = RedisOptions {
             login: self.redis_login(spec::RedisLogin {
                 user: own.user,
                 password: own.password,
             }),
+            monitor: own.monitor.map(|login| Box::new(self.monitor(login))),
             tls: own.tls.map(|tls| self.access(Some(tls))),
             unreachable_writer: own.unreachable_writer,
             crashing_writer: own.crashing_writer,

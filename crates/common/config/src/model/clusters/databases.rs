@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::SecretRef;
 
 use super::{
-    Access, CrashingWriter, EtcdOptions, LostMax, MaximumLag, RedisLogin, RedisSentinels,
+    Access, CrashingWriter, EtcdOptions, LostMax, MaximumLag, Monitor, RedisLogin, RedisSentinels,
     UnreachableWriter,
 };
 use crate::model::HostPort;
@@ -15,8 +15,10 @@ use crate::model::HostPort;
 /// How to probe one Redis or Valkey primary and its replicas, and how to move the primary.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RedisOptions {
-    /// The user that probes and workflows log in as.
+    /// The user that workflows log in as, and probes unless there is a `monitor`.
     pub login: RedisLogin,
+    /// The login with which checks read.
+    pub monitor: Option<Box<Monitor>>,
     /// TLS, with the servers' names verified; clear text without it.
     pub tls: Option<Access>,
     /// What a promotion does when the old primary cannot be reached to be fenced.

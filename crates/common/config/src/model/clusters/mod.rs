@@ -9,6 +9,7 @@ mod consensus;
 mod databases;
 mod failover_after;
 mod messaging;
+mod monitor;
 mod mysql;
 mod parts;
 mod postgres;
@@ -25,6 +26,7 @@ pub use consensus::*;
 pub use databases::*;
 pub use failover_after::*;
 pub use messaging::*;
+pub use monitor::*;
 pub use mysql::*;
 pub use parts::*;
 pub use postgres::*;
@@ -218,6 +220,15 @@ impl ClusterKind {
     /// What a workflow may do when it moves the writer; `None` if no workflow can move it.
     pub fn failover(&self) -> Option<Failover> {
         self.database().map(DatabaseOptions::failover)
+    }
+
+    /// The login with which checks read, unless that is the login of the workflows.
+    pub fn monitor(&self) -> Option<&Monitor> {
+        match self.database()? {
+            DatabaseOptions::Postgres(own) => own.monitor.as_ref(),
+            DatabaseOptions::Mysql(own) => own.monitor.as_ref(),
+            DatabaseOptions::Redis(own) => own.monitor.as_deref(),
+        }
     }
 
     /// The login with which checks commit on the writer.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::{Access, CrashingWriter, Heartbeat, MaximumLag, UnreachableWriter};
+use super::{Access, CrashingWriter, Heartbeat, MaximumLag, Monitor, UnreachableWriter};
 
 /// How to log in to a MySQL or MariaDB server.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -40,7 +40,7 @@ pub struct MysqlGrOptions {
 /// How to probe one writer and its replicas, and how to move the writer.
 #[derive(Clone, PartialEq, Debug)]
 pub struct MysqlOptions {
-    /// The user that probes and workflows log in as.
+    /// The user that workflows log in as, and probes unless there is a `monitor`.
     pub login: MysqlLogin,
     /// What a promotion does when the old writer cannot be reached to be fenced.
     pub unreachable_writer: UnreachableWriter,
@@ -48,6 +48,8 @@ pub struct MysqlOptions {
     pub crashing_writer: CrashingWriter,
     /// What happens when the writer has restarted, and is therefore read-only.
     pub restarted_writer: RestartedWriter,
+    /// The login with which checks read.
+    pub monitor: Option<Monitor>,
     /// The login with which checks commit on the writer.
     pub heartbeat: Option<Heartbeat>,
     /// How much a promotion may lose without asking an operator, in transactions.

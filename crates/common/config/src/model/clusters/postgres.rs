@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::SecretRef;
 
-use super::Access;
+use super::{Access, Monitor};
 use crate::model::{HostPort, LagUnit};
 
 /// How to probe PostgreSQL, and how to promote a standby.
@@ -15,7 +15,7 @@ pub struct PostgresOptions {
     /// How long Patroni gets to replace a crashed leader within its region, if the default
     /// `time_to_truth` is too short.
     pub local_election: Option<Duration>,
-    /// Password of the role that probes and promotes.
+    /// Password of the role that promotes, and that probes unless there is a `monitor`.
     pub password: Option<SecretRef>,
     /// PEM file with the CA certificates to trust.
     pub ca: Option<PathBuf>,
@@ -33,6 +33,8 @@ pub struct PostgresOptions {
     pub unreachable_writer: UnreachableWriter,
     /// What happens when the writer keeps crashing.
     pub crashing_writer: CrashingWriter,
+    /// The login with which checks read.
+    pub monitor: Option<Monitor>,
     /// The login with which checks commit on the writer.
     pub heartbeat: Option<Heartbeat>,
     /// How much a promotion may lose without asking an operator.

@@ -38,8 +38,8 @@ pub(super) struct Role {
 }
 
 /// The roles that a fence shuts out: the configured ones, or else all that can log in except
-/// superusers, replication roles, the readers, the provider's own and the role of this session; and
-/// those that an earlier fence has recorded.
+/// superusers, replication roles, the readers, the checks', the provider's own and the role of this
+/// session; and those that an earlier fence has recorded.
 pub(super) async fn roles(node: &Node, task: Task<'_>) -> Result<Vec<Role>, SqlFailure> {
     const RECORDED: &str = "SELECT role FROM pointsman.fenced_role WHERE cluster = $3";
     const NONE_RECORDED: &str = "SELECT $3::text AS role WHERE false";

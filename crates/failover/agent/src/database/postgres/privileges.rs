@@ -36,23 +36,40 @@ SELECT current_setting('server_version_num')::int AS version, rolsuper AS superu
                           AND role.rolname NOT IN ('cnpg_metrics_exporter', 'cnpg_pooler_pgbouncer') END
                 AND role.oid <> me.oid AND NOT role.rolsuper AND role.rolname <> ALL ($2::text[])
                 AND NOT pg_has_role(me.rolname, role.oid, 'MEMBER WITH ADMIN OPTION')
-              ORDER BY 1) AS strangers
+              ORDER BY 1) AS strangers,
+       EXISTS (SELECT FROM pg_roles AS monitor, pg_namespace AS space
+                WHERE monitor.rolname = $3::text AND nspname = 'pointsman'
+                  AND NOT (has_schema_privilege(monitor.oid, space.oid, 'USAGE')
+                           AND NOT EXISTS (SELECT FROM pg_class AS own
+                                            WHERE relnamespace = space.oid AND relname IN ('fence', 'fenced_role')
+                                              AND NOT has_table_privilege(monitor.oid, own.oid, 'SELECT'))))
+           AS hides_fence
   FROM pg_roles AS me WHERE rolname = session_user";
 
 impl Node {
     /// Every privilege that is missing on this node.
     pub(super) async fn lacking(&self, task: Task<'_>) -> Result<Vec<Defect>, SqlFailure> {
+        let monitor = task.op.application.monitor.as_deref();
         let row = self
             .session
             .row(
                 QUESTION,
-                &[&task.op.application.roles, &task.op.unfenced_roles()],
+                &[
+                    &task.op.application.roles,
+                    &task.op.unfenced_roles(),
+                    &monitor,
+                ],
                 task.statement(),
             )
             .await?;
         let is = |column: &str| get::<bool>(&row, column);
         let version: i32 = row.try_get("version").unwrap_or_default();
         let mut lacking = Vec::new();
+        if let Some(monitor) = monitor
+            && is("hides_fence")
+        {
+            lacking.push(self.fence_is_hidden_from(monitor));
+        }
         if is("superuser") {
             return Ok(lacking);
         }
@@ -141,6 +158,21 @@ impl Node {
         }
 
         Ok(lacking)
+    }
+
+    fn fence_is_hidden_from(&self, monitor: &str) -> Defect {
+        let monitor = quoted(monitor);
+        let user = quoted(&self.spec.target.user);
+        let what = format!(
+            "{}: {monitor} may not read the schema `pointsman`, so the checks would take a fenced \
+             server for a writer",
+            self.region()
+        );
+        Defect::new(Concern::Note, what).fix_on_writer(format!(
+            "GRANT USAGE ON SCHEMA pointsman TO {monitor}; GRANT SELECT ON ALL TABLES IN SCHEMA \
+             pointsman TO {monitor}; ALTER DEFAULT PRIVILEGES FOR ROLE {user} IN SCHEMA pointsman \
+             GRANT SELECT ON TABLES TO {monitor};"
+        ))
     }
 }
 

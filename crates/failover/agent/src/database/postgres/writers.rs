@@ -174,7 +174,8 @@ async fn clients(
                         OR coalesce(query, '') ~ '^SELECT .* FROM pg_catalog.pg_replication_slots WHERE (failover|slot_type=)'))
           AND NOT ($2 AND application_name ~ '^(Patroni|cnpg[-_])')
          ORDER BY pid";
-    let ignored = [fenced, task.op.provider_roles()].concat();
+    let mut ignored = [fenced, task.op.provider_roles()].concat();
+    ignored.extend(task.op.monitor_roles());
     let rows = node
         .session
         .query(

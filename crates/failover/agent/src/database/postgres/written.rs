@@ -69,7 +69,7 @@ impl Settings {
             .session
             .row(
                 SETTINGS,
-                &[&application.roles, &database, &application.readers],
+                &[&application.roles, &database, &task.op.unfenced_roles()],
                 task.statement(),
             )
             .await?;

@@ -16,7 +16,7 @@ use pointsman_io::postgres::Session;
 /// A backup leaves a history file in `pg_wal`. One of a later timeline closes a gap in the archive.
 const QUERY: &str = r#"
 WITH server AS (
-    SELECT NOT pg_is_in_recovery() AS is_primary, pg_has_role('pg_monitor', 'USAGE') AS monitors,
+    SELECT NOT pg_is_in_recovery() AS is_primary, has_function_privilege('pg_ls_waldir()', 'EXECUTE') AS monitors,
            pg_size_bytes(current_setting('wal_segment_size')) AS segment_size,
            CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_lsn() END AS lsn),
 slot AS (SELECT slot.*, to_jsonb(slot) ->> 'failover' = 'true' AS fails_over FROM pg_replication_slots AS slot
