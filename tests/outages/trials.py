@@ -12,7 +12,7 @@ from postgresql import Postgresql
 from scenarios import COMPARED, SCENARIOS, KnownFailure, Scenario
 
 # How many trials fit into an hour, besides those of the scenarios that are in every run.
-SAMPLED_TRIALS = 37
+SAMPLED_TRIALS = 39
 
 
 @dataclass(frozen=True)
