@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use pointsman_base::Diagnostics;
 use pointsman_decide::RefusedKind;
+use pointsman_install::InstallError;
 use pointsman_scaffold::CONFIGURATION;
 use serde_json::{Value, json};
 
@@ -173,5 +174,17 @@ impl Exit {
 impl From<Diagnostics> for Exit {
     fn from(diagnostics: Diagnostics) -> Self {
         Self::unusable(&diagnostics, String::new())
+    }
+}
+
+impl From<InstallError> for Exit {
+    fn from(error: InstallError) -> Self {
+        let message = error.to_string();
+        match error {
+            InstallError::InvalidFile(diagnostics) => diagnostics.into(),
+            InstallError::UnusableBundle(diagnostics) => Self::No(message).caused_by(&diagnostics),
+            InstallError::Unavailable(_) => Self::Missing(message),
+            _ => Self::No(message),
+        }
     }
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::account::SERVICE_USER;
+use pointsman_install::SERVICE_USER;
 
 /// Where units are installed by hand and by the package.
 const UNIT_DIRECTORIES: [&str; 4] = [

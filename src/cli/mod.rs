@@ -1,6 +1,5 @@
 //! The command line: subcommands, what they print, and their exit codes.
 
-mod account;
 mod agent;
 mod api;
 mod args;
@@ -41,6 +40,7 @@ mod probe;
 mod probe_load;
 mod progress;
 mod promotion;
+mod public_file;
 mod query;
 mod ready;
 mod region;
@@ -57,7 +57,6 @@ mod status_pools;
 mod status_problems;
 mod status_tables;
 mod store;
-mod systemd;
 mod test;
 mod text;
 mod top;

@@ -159,6 +159,9 @@ TOOLS = [
     Rule("crates/tools/demo/*", "demo"),
     Rule("crates/tools/diff/*", "diff hazards reload_guard review"),
     Rule("crates/tools/doctor/* crates/tools/scaffold/*", "first_steps"),
+    Rule("crates/tools/install/src/agent/*", "install remote_agents"),
+    Rule("crates/tools/install/src/guard/*", "guard install"),
+    Rule("crates/tools/install/*", "first_steps install", covered_by="make outages"),
     Rule("crates/tools/sim/*", "cases what_if"),
     Rule("crates/tools/testbed/*", "cases histories promotions"),
 ]
@@ -170,7 +173,7 @@ COMMAND_LINE = [
     Rule("src/cli/change.rs src/cli/check*.rs src/cli/diff.rs", "changes manual review"),
     Rule("src/cli/convert.rs", "convert"),
     Rule("src/cli/bundle/* src/cli/doctor/* src/cli/init/*", "first_steps"),
-    Rule("src/cli/install/*", "first_steps install", covered_by="make outages"),
+    Rule("src/cli/install.rs", "first_steps install", covered_by="make outages"),
     Rule("src/cli/evacuation/*", "teams"),
     Rule("src/cli/explain*.rs src/cli/history.rs", "history"),
     Rule("src/cli/geo.rs src/cli/latency.rs", "geo latency"),

@@ -127,7 +127,11 @@ fn command(server: &Server, configuration: &Path) -> Command {
         PermissionsExt::from_mode(0o755),
     )
     .unwrap();
-    let script = r#"mount --bind "$0/cgroup" /proc/$$/cgroup && PATH=$0 WATCHDOG_PID=$$ exec "$@""#;
+
+    // Root runs no program from a directory of the server's user.
+    let script = r#"mount --bind "$0/cgroup" /proc/$$/cgroup &&
+        mount -t tmpfs -o mode=755 tmpfs /usr/local/bin && cp "$0/systemctl" /usr/local/bin &&
+        PATH=/usr/local/bin WATCHDOG_PID=$$ exec "$@""#;
     let mut command = Command::new("/usr/bin/unshare");
     command
         .env_clear()

@@ -1,18 +1,9 @@
 //! `agent`: runs workflow stages on the machine that they change.
 
-mod description;
-mod install;
-mod local_server;
-mod restarts;
 mod test;
-mod writable;
-
-pub(super) use self::description::manages_other_server;
-pub(super) use self::local_server::{has_other_port, option_file, pid_file_line};
-pub(super) use self::restarts::ServerRestarts;
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, absolute};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +11,7 @@ use pointsman_admin as admin;
 use pointsman_agent::{Pooler, Taker, Worker};
 use pointsman_base::{Diagnostics, SecretRef};
 use pointsman_config::{Bus, DatabaseHost, PgBouncer, Reached};
+use pointsman_install::{AgentRequest, install_agent, request_restart};
 use pointsman_io::{Certificate, PemFiles, read_secret_now};
 use pointsman_log::info;
 use pointsman_sys::{self as sys, LogFormat};
@@ -27,9 +19,10 @@ use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::args::{AgentCommand, Common};
+use super::args::{AgentCommand, AgentInstallation, Common};
 use super::exit::{Done, Exit};
-use super::text::{colour, complain, print};
+use super::install::ensure_no_second_site;
+use super::text::{colour, complain, print, print_message};
 
 pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -77,10 +70,8 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
                 log,
             ))
         }
-        AgentCommand::Install(given) => install::run(common, &given),
-        AgentCommand::Request { socket, action } => {
-            restarts::request(&socket, &action).map_err(Exit::No)
-        }
+        AgentCommand::Install(given) => install(common, given),
+        AgentCommand::Request { socket, action } => Ok(request_restart(&socket, &action)?),
         AgentCommand::Discard { directory } => {
             pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))?;
             print(&format!("Removed {}.\n", directory.display()));
@@ -112,6 +103,35 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
             ))
         }
     }
+}
+
+fn install(common: &Common, given: AgentInstallation) -> Done {
+    let path =
+        absolute(&common.config).map_err(|why| Exit::Missing(format!("`--config`: {why}")))?;
+    let (config, _) = sys::load_config(&path)?;
+    if !given.no_service {
+        if !Path::new("/run/systemd/system").exists() {
+            return Err(Exit::No(
+                "systemd does not run here: add `--no-service`".to_owned(),
+            ));
+        }
+        ensure_no_second_site(common, &config)?;
+    }
+
+    let request = AgentRequest {
+        name: given.name,
+        member: given.member,
+        data: given.data,
+        unit: given.unit,
+        login: given.login,
+        password_file: given.password_file,
+        certificate: given.certificate,
+        key: given.key,
+        no_service: given.no_service,
+    };
+    let done = install_agent(&config, path.with_file_name(""), &request, &complain)?;
+    print_message(common.output, &done);
+    Ok(())
 }
 
 async fn serve(

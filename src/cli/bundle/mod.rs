@@ -25,7 +25,7 @@ use self::certificates::HostCertificates;
 use self::directory::{HostFile, OperatorDirectory};
 use super::args::{BundleArguments, Common, Output};
 use super::exit::{Done, Exit};
-use super::systemd::write_public;
+use super::public_file::write_public;
 use super::text::{complain, print, print_json};
 
 const INVENTORY_EXAMPLE: &str = "\

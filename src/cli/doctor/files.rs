@@ -10,13 +10,12 @@ use pointsman_config::Config;
 use pointsman_decide::Setup;
 use pointsman_doctor::Diagnosis;
 use pointsman_doctor::files::{Defect, finding, possible_pem_files};
+use pointsman_install::UserAccount;
 use pointsman_sys::ConfigFiles;
 use rustix::fs::{Access, AtFlags, access, accessat};
 use rustix::io::Errno;
 
-use crate::cli::account::Account;
-
-pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diagnosis> {
+pub(super) fn examine(file: &Path, setup: &Setup, account: &UserAccount) -> Vec<Diagnosis> {
     let secrets = setup
         .config
         .secrets

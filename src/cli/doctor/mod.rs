@@ -17,11 +17,11 @@ use pointsman_doctor::certificates::expiry;
 use pointsman_doctor::{
     Area, Diagnosis, Examination, Urgency, clocks, daemon, dns, etcd, survival,
 };
+use pointsman_install::UserAccount;
 use pointsman_io::Clock;
 use tokio::runtime::Runtime;
 
 use self::installation::Installation;
-use super::account::Account;
 use super::args::{Common, DoctorArguments, Output};
 use super::exit::{Done, Exit};
 use super::text::{print, print_json};
@@ -40,10 +40,10 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
     let installation = Installation::load(common, &mut report)?;
     if !common.remote.is_used() {
         let account = match &arguments.user {
-            Some(name) => Some(Account::named(name).ok_or_else(|| {
+            Some(name) => Some(UserAccount::named(name).ok_or_else(|| {
                 Exit::Missing(format!("--user: /etc/passwd has no user `{name}`"))
             })?),
-            None => runtime.block_on(Account::of_service(&client::socket(common)?)),
+            None => runtime.block_on(UserAccount::of_service(&client::socket(common)?)),
         };
         report.examine(Area::Files, || match &account {
             Some(account) => files::examine(&common.config, &installation.setup, account),

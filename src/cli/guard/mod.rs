@@ -1,20 +1,21 @@
 //! `guard`: renews a database server's lease, and exits when the lease is lost, so that systemd
 //! stops the server.
 
-mod force;
-mod install;
 mod service;
 mod unit_status;
-mod units;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_agent::{GuardSettings, GuardedServer, ServerProcess, Supervisor as _, forget};
+use pointsman_agent::{GuardSettings, GuardedServer, Supervisor as _, forget};
 use pointsman_base::{ClusterId, RegionId, show_span};
-use pointsman_bundle::guard_identity;
-use pointsman_config::{ClusterKind, Config, DatabaseOptions, Endpoint, EtcdStore, HostPort};
+use pointsman_config::{ClusterKind, Config, DatabaseOptions, Endpoint, HostPort};
+use pointsman_install::guard_files::WATCHDOG;
+use pointsman_install::{
+    GuardRequest, InstalledGuard, force_primary, install_guard, only_data_directory,
+    store_of_guard, uninstall_guard,
+};
 use pointsman_io::{Clock, Net, TrustFiles};
 use pointsman_log::error;
 use pointsman_sys as sys;
@@ -22,19 +23,23 @@ use pointsman_sys as sys;
 use self::service::Service;
 use super::args::{Common, GuardArguments};
 use super::exit::{Done, Exit};
-use super::systemd::unit_of;
+use super::install::ensure_no_second_site;
 use super::text::{complain, print_message};
 
 pub(super) fn run(common: &Common, mut arguments: GuardArguments) -> Done {
     if arguments.uninstall {
-        let done = install::uninstall(&arguments.cluster, &arguments.region, &arguments.name)
-            .map_err(Exit::No)?;
+        let done = uninstall_guard(
+            &arguments.cluster,
+            &arguments.region,
+            &arguments.name,
+            &complain,
+        )?;
         print_message(common.output, &done);
         return Ok(());
     }
 
     if arguments.force_primary {
-        force::take_installed_options(&mut arguments).map_err(Exit::No)?;
+        take_installed_options(&mut arguments)?;
     }
 
     // A database host is no site. A name in its unit would stop working when that site is retired.
@@ -96,7 +101,7 @@ pub(super) fn run(common: &Common, mut arguments: GuardArguments) -> Done {
         && data.is_none()
         && matches!(config.clusters[cluster_id].kind, ClusterKind::Postgres(_))
     {
-        data = install::only_data_directory();
+        data = only_data_directory();
     }
 
     let server = server(&config, cluster_id, region_id, &name, data).map_err(no)?;
@@ -144,17 +149,21 @@ pub(super) fn run(common: &Common, mut arguments: GuardArguments) -> Done {
         site_names: config.sites.clone(),
     };
     if let Some((reason, server)) = arguments.reason.zip(unit.clone()) {
-        let forced = force::force_primary(&config, cluster_id, &guard, &server, reason);
-        let done = runtime.block_on(forced).map_err(no)?;
+        let forced = force_primary(&config, cluster_id, &guard, &server, reason, &complain);
+        let done = runtime.block_on(forced)?;
         print_message(common.output, &done);
         return Ok(());
     }
     if arguments.install {
-        super::systemd::ensure_no_second_site(common, &config).map_err(no)?;
-        check_lease(&guard, units::WATCHDOG).map_err(no)?;
-        let done = runtime
-            .block_on(install::install(common, &guard, given_lease, unit))
-            .map_err(no)?;
+        ensure_no_second_site(common, &config)?;
+        check_lease(&guard, WATCHDOG).map_err(no)?;
+        let request = GuardRequest {
+            config: common.config.clone(),
+            site: common.site.clone(),
+            lease: given_lease,
+            unit,
+        };
+        let done = runtime.block_on(install_guard(&guard, &request, &complain))?;
         print_message(common.output, &done);
         return Ok(());
     }
@@ -172,34 +181,18 @@ pub(super) fn run(common: &Common, mut arguments: GuardArguments) -> Done {
     })
 }
 
-/// How the guards of a region reach etcd. A certificate of their own, beside the configuration file
-/// `path`, takes the place of the sites' login.
-pub(super) fn store_of_guard(
-    config: &Config,
-    path: &Path,
-    cluster: &str,
-    region: &str,
-) -> Option<EtcdStore> {
-    let mut store = config.store.etcd.clone()?;
-    let [certificate, key] = guard_identity(cluster, region).map(|name| path.with_file_name(name));
-    if certificate.exists() {
-        store.access.identity = Some((certificate, key));
-        store.user = None;
-    }
-    Some(store)
-}
-
-/// The name of a guard's service.
-pub(super) fn unit_name(cluster: &str, name: &str) -> String {
-    units::GuardUnit::new(cluster, name).name()
-}
-
-/// Whether the installed guard belongs to another unit or data directory than this server.
-pub(super) fn watches_other_server(cluster: &str, name: &str, server: ServerProcess) -> bool {
-    let own = units::GuardUnit::new(cluster, name);
-    let has_other_unit = unit_of(&server).is_some_and(|unit| own.has_other("unit", &unit));
-    let data = server.directory();
-    has_other_unit || data.is_some_and(|data| own.has_other("data", &data.to_string_lossy()))
+/// Replaces the options that describe the server and the sites with those of the installed guard.
+fn take_installed_options(arguments: &mut GuardArguments) -> Done {
+    let installed = InstalledGuard::find(&arguments.cluster, &arguments.region, &arguments.name)?;
+    arguments.sites = installed
+        .sites
+        .iter()
+        .filter_map(|it| it.parse().ok())
+        .collect();
+    arguments.ask_ca = installed.sites_ca;
+    arguments.data = installed.data;
+    arguments.unit = Some(installed.unit);
+    Ok(())
 }
 
 /// Refuses a lease that would end before a server that has just started could be stopped.

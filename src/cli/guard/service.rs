@@ -6,12 +6,12 @@ use std::time::Duration;
 use std::{env, fs, io, thread};
 
 use pointsman_agent::{Reach, Supervisor, UnitStatus};
+use pointsman_install::guard_files::{MARKER, ORDER, START_CONDITION, START_REQUEST, STOP_TIMEOUT};
+use pointsman_install::{InstallError, property, systemctl};
 use pointsman_log::info;
 use pointsman_sys::Systemd;
 
 use super::unit_status;
-use super::units::{MARKER, ORDER, START_CONDITION, START_REQUEST, STOP_TIMEOUT};
-use crate::cli::systemd::{property, systemctl};
 
 /// How often systemd is asked whether the host is shutting down, until it answers.
 const SHUTDOWN_QUESTIONS: usize = 4;
@@ -71,13 +71,13 @@ impl Service {
             installed,
             last_report: Mutex::default(),
         };
-        match service.ask_reach()? {
+        match service.ask_reach().map_err(|why| why.to_string())? {
             Reach::Nothing(why) if service.installed.is_none() => Err(why),
             _ => Ok(service),
         }
     }
 
-    fn ask_reach(&self) -> Result<Reach, String> {
+    fn ask_reach(&self) -> Result<Reach, InstallError> {
         let own = &self.own;
         let names = match &self.installed {
             None => property(own, "BoundBy")?,

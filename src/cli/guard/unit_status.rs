@@ -4,8 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use pointsman_agent::{UnitExit, UnitJob, UnitPhase, UnitStatus};
-
-use crate::cli::systemd::{property, systemctl};
+use pointsman_install::{property, systemctl};
 
 /// `None` if systemd does not answer.
 pub(super) fn read(unit: &str, exit_file: &Path) -> Option<UnitStatus> {

@@ -5,10 +5,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use pointsman_install::PACKAGED;
 use pointsman_scaffold::File;
 
 use crate::cli::exit::{Done, Exit};
-use crate::cli::systemd::PACKAGED;
 
 /// Files that are removed again on drop, unless they are kept.
 #[derive(Default)]

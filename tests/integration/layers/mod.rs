@@ -7,6 +7,7 @@
 
 mod idioms;
 mod modules;
+mod privileged;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,7 +20,7 @@ use regex::Regex;
 /// Crates that act on the outside world. They share `io`, and do not depend on each other.
 const ADAPTERS: [&str; 6] = ["probe", "agent", "serve", "dns-notify", "store", "sys"];
 /// All other crates that are not pure. A new crate is pure unless it is listed.
-const IMPURE: [&str; 8] = [
+const IMPURE: [&str; 9] = [
     "io",
     "external-zone",
     "log",
@@ -27,6 +28,7 @@ const IMPURE: [&str; 8] = [
     "control",
     "admin",
     "demo",
+    "install",
     "test-support",
 ];
 const IO_LIBRARIES: [&str; 9] = [

@@ -17,7 +17,7 @@ use crate::common::{Program, until};
 
 /// The directories with the templates of the units. An upgrade leaves the installed units as they
 /// are.
-const CURRENT_UNITS: &str = "src/cli/guard";
+const CURRENT_UNITS: &str = "crates/tools/install/src/guard";
 const RELEASED_UNITS: &str = "tests/released/b5626cf3/units";
 /// The units with which the guard starts its server, without their suffixes.
 const STARTER: &str = "pointsman-test-guard-start";

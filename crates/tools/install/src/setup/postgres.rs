@@ -1,0 +1,455 @@
+//! Prepares a PostgreSQL server: its roles, `pg_hba.conf` and its settings.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use pointsman_agent::ServerProcess;
+use pointsman_base::SecretRef;
+use pointsman_bundle::server_settings::{
+    ReportedSettings, WAL_LOG_HINTS, WantedSetting, of_postgres,
+};
+use pointsman_bundle::{ServerPart, with_block};
+use pointsman_config::{Conninfo, PostgresOptions, PostgresTls, ReplicationMode};
+use pointsman_io::postgres::literal;
+use pointsman_scaffold::grants::{self, REJOIN_USER, USER};
+use pointsman_scaffold::{REJOIN_PASSWORD, System};
+use pointsman_workflow::DatabaseOp;
+
+use super::host::{Host, reveal};
+use super::network::admitted_by;
+use super::plan::InstallPlan;
+use super::server::{
+    ADMINISTRATOR_HINT, account_of, administrators_password, has_agents, keep_copy,
+    postgres_target, process_of, replace,
+};
+use crate::account::UserAccount;
+use crate::agent::pid_file_line;
+use crate::error::{FileOperation, Result, failure, refusal};
+use crate::programs::{self, output_of};
+
+/// The superuser's settings. The search path keeps other roles from having their functions run in
+/// place of the built-in ones (CVE-2018-1058). The next four keep the verifiers of new roles, with
+/// which a weak password could be guessed, out of the server's log and statistics.
+const SESSION: &str = "-c search_path=pg_catalog,pg_temp -c log_statement=none \
+     -c log_min_error_statement=panic -c log_min_duration_statement=-1 \
+     -c pg_stat_statements.track=none -c statement_timeout=60s";
+
+const FACTS: &str = "
+    SELECT name, setting FROM pg_settings WHERE name ~ '^(wal_|data_checksums$|hba_file$|server_version_num$)'
+    UNION ALL SELECT 'pending ' || name, setting FROM pg_file_settings
+    UNION ALL SELECT 'in recovery', pg_is_in_recovery()::text
+    UNION ALL SELECT 'role ' || rolname, left(coalesce(rolpassword, ''), 3) FROM pg_authid
+        WHERE rolname LIKE 'pointsman%'";
+
+const RULE_ERRORS: &str =
+    "SELECT 'line ' || line_number || ': ' || error FROM pg_hba_file_rules WHERE error IS NOT NULL";
+
+/// Patroni begins the files that it writes with a warning that has this text.
+const BY_PATRONI: &str = "overwritten by Patroni";
+
+/// A session as the administrator, over the server's local socket.
+struct Psql {
+    account: UserAccount,
+    program: PathBuf,
+    options: Vec<String>,
+    password: Option<String>,
+}
+
+impl Psql {
+    fn new(host: &Host, process: ServerProcess, database: &str) -> Result<Self> {
+        let line = |number| pid_file_line(process, number).filter(|it| !it.is_empty());
+        let directory = line(5).unwrap_or_else(|| "localhost".to_owned());
+        let port = line(4).ok_or_else(|| refusal!("cannot read the server's postmaster.pid"))?;
+
+        let mut options = vec![
+            format!("--host={directory}"),
+            format!("--port={port}"),
+            format!("--dbname={database}"),
+        ];
+        options.extend(
+            host.record()
+                .options
+                .login
+                .map(|user| format!("--username={user}")),
+        );
+
+        let beside = process.executable().map(|it| it.with_file_name("psql"));
+        let program = match beside.filter(|it| it.exists()) {
+            Some(program) => program,
+            None => programs::find("psql")?,
+        };
+        Ok(Self {
+            account: account_of(process)?,
+            program,
+            options,
+            password: administrators_password(host)?,
+        })
+    }
+
+    fn run(&self, statements: &str) -> Result<String> {
+        let mut psql = programs::command_as(&self.account, &self.program)?;
+        psql.env_clear()
+            .envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
+        psql.env("PGOPTIONS", SESSION)
+            .env("PGCONNECT_TIMEOUT", "10");
+        psql.envs(self.password.iter().map(|it| ("PGPASSWORD", it)));
+
+        // A verbose error would repeat the statement, with its verifier.
+        psql.args([
+            "-XqAtw",
+            "-F",
+            "\t",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-v",
+            "VERBOSITY=terse",
+        ]);
+        output_of(psql.args(&self.options), statements)
+    }
+
+    fn reload(&self) -> Result<()> {
+        self.run("SELECT pg_reload_conf()").map(drop)
+    }
+}
+
+struct Preparation<'a> {
+    host: &'a Host,
+    server: &'a ServerPart,
+    options: &'a PostgresOptions,
+    psql: Rc<Psql>,
+    facts: ReportedSettings,
+}
+
+pub(super) fn plan<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    server: &'a ServerPart,
+    options: &'a PostgresOptions,
+) -> Result<()> {
+    let target = postgres_target(host, server)
+        .ok_or_else(|| refusal!("the configuration lacks this server"))?;
+    let process = process_of(host, server)?;
+    let psql = Psql::new(host, process, &target.database)?;
+    let facts = psql.run(FACTS).map_err(|why| {
+        why.during(format_args!("cannot ask {} as a superuser", server.address))
+            .followed_by(ADMINISTRATOR_HINT)
+    })?;
+    let facts = facts.lines().filter_map(|line| line.split_once('\t'));
+
+    let preparation = Preparation {
+        host,
+        server,
+        options,
+        psql: Rc::new(psql),
+        facts: facts
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
+    };
+
+    // A configuration that was written by hand may have users of its own.
+    if target.user == USER && options.password.is_some() {
+        preparation.plan_roles(plan)?;
+        preparation.plan_rules(plan, target.tls)?;
+    }
+    preparation.plan_settings(plan, process)?;
+    if options.replication == ReplicationMode::Synchronous {
+        preparation.plan_synchronous_grants(plan, target.user == USER)?;
+        preparation.plan_standby_name(plan)?;
+    }
+    Ok(())
+}
+
+impl<'a> Preparation<'a> {
+    fn lacks_role(&self, name: &str) -> bool {
+        !self.facts.contains_key(&format!("role {name}"))
+    }
+
+    /// A standby gets the roles by replication. An existing role is never changed.
+    fn plan_roles(&self, plan: &mut InstallPlan<'a>) -> Result<()> {
+        if !self.is_primary() {
+            return Ok(());
+        }
+
+        let mut shown = String::new();
+        let mut statements = String::new();
+        if let Some(password) = &self.options.password
+            && self.lacks_role(USER)
+        {
+            shown += &grants::statements(System::Postgres, None);
+            statements += &grants::statements(System::Postgres, Some(&verifier(password)?));
+        }
+        if let Some(password) = self.host.secret_file(REJOIN_PASSWORD)
+            && self.lacks_role(REJOIN_USER)
+        {
+            shown += &grants::rejoin(System::Postgres, None);
+            statements += &grants::rejoin(System::Postgres, Some(&verifier(&password)?));
+        }
+
+        if !statements.is_empty() {
+            let psql = Rc::clone(&self.psql);
+            let description = format!(
+                "create Pointsman's roles on {}:\n{shown}",
+                self.server.address
+            );
+            plan.add(description, move || {
+                psql.run(&format!("BEGIN;\n{statements}COMMIT;\n"))?;
+                Ok(())
+            });
+        }
+        Ok(())
+    }
+
+    fn plan_rules(&self, plan: &mut InstallPlan<'a>, tls: PostgresTls) -> Result<()> {
+        let kind = match tls {
+            PostgresTls::Disable | PostgresTls::Allow | PostgresTls::Prefer => "host",
+            PostgresTls::Require | PostgresTls::VerifyCa | PostgresTls::VerifyFull => "hostssl",
+        };
+        // SCRAM would lock out a role whose password is stored as an MD5 hash.
+        let has_md5 = self
+            .facts
+            .iter()
+            .any(|(name, it)| name.starts_with("role ") && it == "md5");
+        let method = if has_md5 { "md5" } else { "scram-sha-256" };
+        let rules =
+            admitted_by(self.host.manifest(), &self.server.cluster)?.postgres_rules(kind, method);
+
+        let path = PathBuf::from(
+            self.facts
+                .get("hba_file")
+                .ok_or_else(|| refusal!("the server hides `hba_file`"))?,
+        );
+        let account = &self.psql.account;
+        let earlier = account
+            .act(|| fs::read_to_string(&path).map_err(FileOperation::Read.failed_on(&path)))?;
+        if rules.lines().all(|rule| earlier.contains(rule)) && earlier.contains(BY_PATRONI) {
+            return Ok(());
+        }
+        if earlier.contains(BY_PATRONI) {
+            plan.note(format!(
+                "Patroni manages pg_hba.conf. Unless its rules admit these hosts, add them to \
+                 `postgresql.pg_hba` with `patronictl edit-config`:\n{rules}"
+            ));
+            return Ok(());
+        }
+
+        // The first rule that matches decides, and these match only Pointsman's roles.
+        let text = with_block(&earlier, &rules, true)
+            .map_err(|why| refusal!("{}: {why}", path.display()))?;
+        if text == earlier {
+            return Ok(());
+        }
+        if !can_replace(account, &path) {
+            if !rules.lines().all(|rule| earlier.contains(rule)) {
+                plan.note(format!(
+                    "{} may not replace {}. Add these lines at its top, and reload the server:\n{rules}",
+                    account.user(),
+                    path.display()
+                ));
+            }
+            return Ok(());
+        }
+
+        let psql = Rc::clone(&self.psql);
+        let description = format!(
+            "put these rules into {}, and reload the server:\n{rules}",
+            path.display()
+        );
+        plan.add(description, move || {
+            replace(&psql.account, &path, text.as_bytes())?;
+
+            // A server whose file has an error keeps its old rules, and cannot start again.
+            let errors = psql.run(RULE_ERRORS).unwrap_or_else(|why| why.to_string());
+            if !errors.is_empty() {
+                replace(&psql.account, &path, earlier.as_bytes())?;
+                return Err(
+                    failure!("the file would be invalid, and was restored: {errors}").into(),
+                );
+            }
+            Ok(psql.reload()?)
+        });
+        Ok(())
+    }
+
+    fn is_primary(&self) -> bool {
+        self.facts
+            .get("in recovery")
+            .is_some_and(|it| it == "false")
+    }
+
+    /// A standby gets the grants by replication. `has_own_role`: the configuration names the role
+    /// that `install` creates.
+    fn plan_synchronous_grants(
+        &self,
+        plan: &mut InstallPlan<'a>,
+        has_own_role: bool,
+    ) -> Result<()> {
+        const GRANTED: &str = "
+            SELECT has_parameter_privilege('pointsman', 'synchronous_standby_names', 'ALTER SYSTEM')
+                   AND has_function_privilege('pointsman', 'pg_reload_conf()', 'EXECUTE')";
+        let address = &self.server.address;
+        let version = self.facts.get("server_version_num");
+        if version.and_then(|it| it.parse::<u32>().ok()) < Some(150_000) {
+            return Err(refusal!(
+                "`replication: synchronous` needs PostgreSQL 15 or later: upgrade {address}, or \
+                 remove that key"
+            ));
+        }
+
+        if !has_own_role || self.options.password.is_none() || !self.is_primary() {
+            return Ok(());
+        }
+        if !self.lacks_role(USER) && self.psql.run(GRANTED)? == "t" {
+            return Ok(());
+        }
+
+        let psql = Rc::clone(&self.psql);
+        let description = format!(
+            "let Pointsman manage the synchronous replication of {address}:\n{}",
+            grants::SYNCHRONOUS
+        );
+        plan.add(description, move || {
+            psql.run(grants::SYNCHRONOUS)?;
+            Ok(())
+        });
+        Ok(())
+    }
+
+    /// A primary gets its name from the rejoin that makes it a standby.
+    fn plan_standby_name(&self, plan: &mut InstallPlan<'a>) -> Result<()> {
+        let address = &self.server.address;
+        let (cluster, _) = self.host.cluster(&self.server.cluster)?;
+        let Some(op) = DatabaseOp::for_inspection(&self.host.config, cluster) else {
+            return Ok(());
+        };
+        let Some(server) = op.position_of(&address.to_string()) else {
+            return Ok(());
+        };
+        if self.is_primary() {
+            return Ok(());
+        }
+
+        let name = op.standby_name(&op.nodes[server]);
+        let current = self.psql.run("SHOW primary_conninfo")?;
+        let Some(conninfo) = Conninfo::parse(&current)
+            .filter(|it| it.has("host") || it.has("hostaddr") || it.has("service"))
+        else {
+            plan.note(format!(
+                "Add application_name={name} to the primary_conninfo of {address}, and reload it."
+            ));
+            return Ok(());
+        };
+        if conninfo.clone().take("application_name").as_ref() == Some(&name) {
+            return Ok(());
+        }
+
+        // The statement may have a password, so it is not shown.
+        let value = literal(&conninfo.with("application_name", &name).reveal());
+        let statements = format!(
+            "SET standard_conforming_strings = on;\nALTER SYSTEM SET primary_conninfo = {value};\n"
+        );
+        let psql = Rc::clone(&self.psql);
+        let description = format!(
+            "add application_name={name} to the primary_conninfo of {address}, which then \
+             reconnects"
+        );
+        plan.add(description, move || {
+            psql.run(&statements)?;
+            Ok(psql.reload()?)
+        });
+        Ok(())
+    }
+
+    fn plan_settings(&self, plan: &mut InstallPlan<'a>, process: ServerProcess) -> Result<()> {
+        let address = &self.server.address;
+        let (_, cluster) = self.host.cluster(&self.server.cluster)?;
+        let fast_fence = cluster.failover_after.filter(|it| it.has_fast_fence());
+        let rejoins = has_agents(self.host, &self.server.cluster);
+
+        let mut wanted = of_postgres(&self.facts, rejoins, fast_fence.map(|it| it.get()));
+        if let Some(patroni) = &self.options.patroni {
+            note_for_patroni(plan, &wanted, patroni.spans_regions);
+            return Ok(());
+        }
+
+        if wanted.contains(&WAL_LOG_HINTS) {
+            plan.note(format!(
+                "`wal_log_hints` takes effect when you next restart {address}. Until then, a rejoin \
+                 after a failover copies all data."
+            ));
+        }
+        if self
+            .facts
+            .get("pending wal_log_hints")
+            .is_some_and(|it| it == "on")
+        {
+            wanted.retain(|it| *it != WAL_LOG_HINTS);
+        }
+        if wanted.is_empty() {
+            return Ok(());
+        }
+
+        let statements = String::from_iter(wanted.iter().map(
+            |WantedSetting {
+                 name,
+                 value,
+                 reason,
+             }| { format!("ALTER SYSTEM SET {name} = '{value}';  -- {reason}\n") },
+        ));
+        let psql = Rc::clone(&self.psql);
+        let description = format!("change the settings of {address}, and reload it:\n{statements}");
+        plan.add(description, move || {
+            let data = process
+                .directory()
+                .ok_or_else(|| failure!("the server has just stopped"))?;
+            keep_copy(&psql.account, &data.join("postgresql.auto.conf"))?;
+            psql.run(&statements)?;
+            Ok(psql.reload()?)
+        });
+        Ok(())
+    }
+}
+
+/// The SCRAM verifier of a password, which the server stores as it is. It also serves `md5` rules in
+/// `pg_hba.conf`, for which the server then uses SCRAM.
+fn verifier(secret: &SecretRef) -> Result<String> {
+    let password = reveal(secret)?;
+
+    // The agent's password file has one line for each login.
+    if password.contains(char::is_control) {
+        return Err(refusal!(
+            "the password in {secret} has a line break or another control character: choose \
+             another one"
+        ));
+    }
+    Ok(postgres_protocol::password::scram_sha_256(
+        password.as_bytes(),
+    ))
+}
+
+fn can_replace(account: &UserAccount, path: &Path) -> bool {
+    let tested = account.run(|| -> std::io::Result<()> {
+        let real = path.canonicalize()?;
+        Ok(rustix::fs::access(
+            real.with_file_name(""),
+            rustix::fs::Access::WRITE_OK,
+        )?)
+    });
+    tested.flatten().is_ok()
+}
+
+fn note_for_patroni(plan: &mut InstallPlan<'_>, wanted: &[WantedSetting], spans_regions: bool) {
+    if wanted.is_empty() {
+        return;
+    }
+
+    let parameters = wanted
+        .iter()
+        .map(|it| format!("    {}: \"{}\"  # {}\n", it.name, it.value, it.reason));
+    plan.note(format!(
+        "Patroni manages the settings. Add these with `patronictl edit-config`, once for each \
+         Patroni cluster:\npostgresql:\n  parameters:\n{}{}",
+        String::from_iter(parameters),
+        pointsman_scaffold::rewind_under_patroni(spans_regions)
+    ));
+}

@@ -1,0 +1,375 @@
+//! Prepares a Redis or Valkey server, and a Sentinel. Both write their own configuration files.
+
+use std::fs;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use pointsman_base::SecretRef;
+use pointsman_bundle::server_settings::{ReportedSettings, of_redis};
+use pointsman_bundle::{SentinelPart, ServerPart};
+use pointsman_config::{HostPort, RedisLogin, RedisOptions};
+use pointsman_io::redis::{Info, Login, Reply, Session};
+use pointsman_io::{Contact, Net, TrustFiles};
+use pointsman_scaffold::acl::{AT_SENTINELS, OF_SENTINELS, REDIS};
+
+use super::host::{Host, reveal};
+use super::plan::{Halt, InstallPlan};
+use super::server::{ADMINISTRATOR_HINT, LOGIN_WAIT, keep_copy, trust_of};
+use super::system::within;
+use crate::account::UserAccount;
+use crate::disk;
+use crate::error::{InstallError, Result, failure, refusal};
+
+/// The directories in which packages put the configuration files.
+const CONFIGURED_IN: [&str; 3] = ["/etc/redis", "/etc/valkey", "/etc"];
+
+const APPEND_FILE_WITHIN: Duration = Duration::from_secs(600);
+
+/// A command, and how it is shown without its password.
+struct RedisCommand {
+    words: Vec<String>,
+    shown: String,
+}
+
+impl RedisCommand {
+    fn new(line: &str) -> Self {
+        Self {
+            words: line.split_whitespace().map(str::to_owned).collect(),
+            shown: line.to_owned(),
+        }
+    }
+
+    /// Adds a word that may have spaces.
+    fn with(mut self, word: String, shown: &str) -> Self {
+        self.words.push(word);
+        self.shown += &format!(" {shown}");
+        self
+    }
+}
+
+/// Logs in to a server or a Sentinel.
+#[derive(Clone)]
+struct Caller<'a> {
+    host: &'a Host,
+    address: &'a HostPort,
+    login: RedisLogin,
+    tls: Option<TrustFiles>,
+}
+
+impl<'a> Caller<'a> {
+    /// Tries `--password-file`, or else the passwords in this host's configuration files.
+    fn administrator(
+        host: &'a Host,
+        address: &'a HostPort,
+        options: &RedisOptions,
+    ) -> Result<Self> {
+        let kept = host.record().options;
+        let mut passwords = vec![kept.password_file.clone().map(SecretRef::File)];
+        for (number, password) in configured_passwords().iter().enumerate() {
+            let path = host.staged(&format!(".requirepass-{number}"));
+            disk::write_private(&path, password.as_bytes())?;
+            passwords.push(Some(SecretRef::File(path)));
+        }
+
+        let mut refusals = Vec::new();
+        for password in passwords {
+            let caller = Self {
+                host,
+                address,
+                login: RedisLogin {
+                    user: password.as_ref().and(kept.login.clone()),
+                    password,
+                },
+                tls: trust_of(options.tls.as_ref()),
+            };
+            match caller.call(&["ACL", "USERS"]) {
+                Ok(_) => return Ok(caller),
+                Err(why) => refusals.push(why),
+            }
+        }
+        let why = refusals.swap_remove(0);
+        Err(why
+            .during(format_args!("cannot ask {address}"))
+            .followed_by(ADMINISTRATOR_HINT))
+    }
+
+    fn call(&self, command: &[&str]) -> Result<Reply> {
+        let login = Login {
+            address: self.address,
+            user: self.login.user.as_deref(),
+            password: self.login.password.as_ref(),
+            tls: self.tls.as_ref(),
+        };
+        let replies = self.host.runtime.block_on(async {
+            let mut contact = Contact::new(LOGIN_WAIT);
+            let mut session = Session::open(&mut contact, &Net::new(), &login).await?;
+            session.send(&contact, &[command]).await
+        });
+
+        match replies?.pop() {
+            Some(Reply::Error(why)) => Err(InstallError::Failed(why)),
+            reply => Ok(reply.unwrap_or(Reply::Nil)),
+        }
+    }
+
+    /// The command that creates a user; `None` if it exists.
+    fn new_user(&self, login: &RedisLogin, permissions: &str) -> Result<Option<RedisCommand>> {
+        let (Some(user), Some(password)) = (&login.user, &login.password) else {
+            return Ok(None);
+        };
+        if !matches!(self.call(&["ACL", "GETUSER", user])?, Reply::Nil) {
+            return Ok(None);
+        }
+
+        let mut command = RedisCommand::new("ACL SETUSER").with(user.clone(), user);
+        command = command.with(format!(">{}", reveal(password)?), ">PASSWORD");
+        let rules = format!("on {permissions}");
+        let rules = rules.split_whitespace();
+        Ok(Some(rules.fold(command, |command, rule| {
+            command.with(rule.to_owned(), rule)
+        })))
+    }
+
+    fn settings(&self) -> Result<ReportedSettings> {
+        let Reply::Array(texts) = self.call(&["CONFIG", "GET", "*"])? else {
+            return Ok(ReportedSettings::new());
+        };
+        let pairs = texts.chunks(2).filter_map(|pair| match pair {
+            [Reply::Text(name), Reply::Text(value)] => Some((name.clone(), value.clone())),
+            _ => None,
+        });
+        Ok(pairs.collect())
+    }
+
+    /// Keeps a copy of the configuration file, runs the commands, and then those that save them.
+    fn run(&self, commands: &[RedisCommand], saving: &[RedisCommand]) -> Result<()> {
+        self.keep_configuration()?;
+        self.host.journaled(&unsaved(self.address), || {
+            self.call_all(commands)?;
+            self.await_append_file()?;
+            self.call_all(saving)
+        })
+    }
+
+    fn call_all(&self, commands: &[RedisCommand]) -> Result<()> {
+        for RedisCommand { words, shown } in commands {
+            let words = Vec::from_iter(words.iter().map(String::as_str));
+            self.call(&words).map_err(|why| why.during(shown))?;
+        }
+        Ok(())
+    }
+
+    fn info(&self, section: &str) -> Result<String> {
+        match self.call(&["INFO", section])? {
+            Reply::Text(text) => Ok(text),
+            _ => Ok(String::new()),
+        }
+    }
+
+    /// The server names both the file and the user, so the copy is never made as root.
+    fn keep_configuration(&self) -> Result<()> {
+        let text = self.info("server")?;
+        let info = Info::new(&text);
+        let process = info.text("process_id").and_then(|it| it.parse().ok());
+        match (
+            info.text("config_file"),
+            process.and_then(UserAccount::of_process),
+        ) {
+            (Some(file), Some(account)) if account.uid() != 0 => {
+                keep_copy(&account, Path::new(file))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A server whose configuration has `appendonly yes` ignores its snapshot when it starts. So it
+    /// would start empty, and empty its replicas, if it crashed before its first append-only file
+    /// is complete.
+    fn await_append_file(&self) -> Result<()> {
+        within(APPEND_FILE_WITHIN, || {
+            let text = self.info("persistence")?;
+            let info = Info::new(&text);
+            let is_busy = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"]
+                .into_iter()
+                .any(|field| info.text(field) == Some("1"));
+            if is_busy || info.text("aof_last_bgrewrite_status") == Some("err") {
+                return Err(failure!(
+                    "the server has not written its append-only file; see its log"
+                ));
+            }
+            Ok(())
+        })
+    }
+}
+
+/// The name of the change whose commands a server may have run, and not saved.
+fn unsaved(address: &HostPort) -> String {
+    format!("redis {address}")
+}
+
+fn configured_passwords() -> Vec<String> {
+    let entries = CONFIGURED_IN
+        .iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten();
+    let files = entries.map(|entry| entry.path()).filter(|path: &PathBuf| {
+        let path = path.to_string_lossy();
+        path.ends_with(".conf") && (path.contains("redis") || path.contains("valkey"))
+    });
+
+    let mut passwords = Vec::new();
+    for text in files.flat_map(fs::read_to_string) {
+        let values = text
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("requirepass "));
+        passwords.extend(values.map(|value| value.trim().trim_matches(['"', '\'']).to_owned()));
+    }
+    passwords
+}
+
+fn describe(what: &str, commands: [&[RedisCommand]; 2]) -> String {
+    let lines = Vec::from_iter(commands.into_iter().flatten().map(|it| it.shown.as_str()));
+    format!("{what}:\n{}", lines.join("\n"))
+}
+
+/// Redis does not replicate its users, so every server gets them.
+pub(super) fn plan_server<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    server: &'a ServerPart,
+    options: &RedisOptions,
+) -> Result<()> {
+    let address = &server.address;
+    let caller = Caller::administrator(host, address, options)?;
+    let settings = caller.settings()?;
+    let is = |name: &str, value: &str| settings.get(name).is_some_and(|it| it == value);
+
+    // Each region's Sentinels are known only there, so that they cannot undo a failover.
+    let group = options
+        .sentinels
+        .as_ref()
+        .and_then(|it| it.groups.get(&server.region));
+    let mut commands = Vec::from_iter(caller.new_user(&options.login, REDIS)?);
+    if let Some(group) = group {
+        commands.extend(caller.new_user(&group.auth, OF_SENTINELS)?);
+    }
+    for setting in of_redis(&settings) {
+        let mut command =
+            RedisCommand::new(&format!("CONFIG SET {} {}", setting.name, setting.value));
+        command.shown += &format!("  # {}", setting.reason);
+        commands.push(command);
+    }
+
+    if !commands.is_empty() || host.is_unfinished(&unsaved(address)) {
+        let mut saving = vec![RedisCommand::new("CONFIG REWRITE")];
+        saving.extend((!is("aclfile", "")).then(|| RedisCommand::new("ACL SAVE")));
+
+        let caller = caller.clone();
+        let description = describe(&format!("prepare {address}"), [&commands, &saving]);
+        plan.add(description, move || Ok(caller.run(&commands, &saving)?));
+    }
+
+    if is("enable-protected-configs", "no") {
+        plan.note(format!(
+            "A rejoin can save lost writes only if {address} starts with `enable-protected-configs \
+             yes`. That lets every user with `config|set` choose where the server writes files."
+        ));
+    }
+    if caller.login.password.is_some() && is("masterauth", "") {
+        plan.note(format!(
+            "{address} has no `masterauth`, which it needs to follow a new primary."
+        ));
+    }
+    if group.is_some() && caller.login.password.is_none() {
+        plan.note(format!(
+            "Give the default user of {address} a password. Otherwise the Sentinels of another \
+             region could undo a failover."
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn plan_sentinel<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    sentinel: &'a SentinelPart,
+    options: &RedisOptions,
+) -> Result<()> {
+    let sentinels = options
+        .sentinels
+        .as_ref()
+        .ok_or_else(|| refusal!("the configuration has no `sentinels`"))?;
+    let group = sentinels
+        .groups
+        .get(&sentinel.region)
+        .ok_or_else(|| refusal!("the configuration lacks this Sentinel"))?;
+    let caller = Caller::administrator(host, &sentinel.address, options)?;
+    let new_user = caller.new_user(&sentinels.login, AT_SENTINELS)?;
+    if new_user.is_none() && !host.is_unfinished(&unsaved(&sentinel.address)) {
+        return Ok(());
+    }
+
+    let servers = host.manifest().hosts().flat_map(|it| &it.servers);
+    let servers = servers.filter(|it| it.cluster == sentinel.cluster);
+    let (local, distant): (Vec<_>, Vec<_>) = servers.partition(|it| it.region == sentinel.region);
+
+    let mut commands = Vec::new();
+    if local
+        .iter()
+        .chain(&distant)
+        .any(|it| it.address.host.parse::<IpAddr>().is_err())
+    {
+        commands.push(RedisCommand::new(
+            "SENTINEL CONFIG SET resolve-hostnames yes",
+        ));
+    }
+    let name = &sentinels.master;
+    if let (Some(user), Some(password)) = (&group.auth.user, &group.auth.password)
+        && caller.call(&["SENTINEL", "MASTER", name]).is_ok()
+    {
+        // The replicas in other regions never respond, and must not hold up the local ones.
+        let syncs = (1 + distant.len()).to_string();
+        let words = [
+            name,
+            "parallel-syncs",
+            &syncs,
+            "auth-user",
+            user,
+            "auth-pass",
+        ];
+        let command = words
+            .iter()
+            .fold(RedisCommand::new("SENTINEL SET"), |it, word| {
+                it.with((*word).to_owned(), word)
+            });
+        commands.push(command.with(reveal(password)?, "PASSWORD"));
+    }
+
+    commands.extend(new_user);
+    let saving = [RedisCommand::new("SENTINEL FLUSHCONFIG")];
+    let login = group.auth.clone();
+    let what = format!(
+        "prepare the Sentinel {}, once its region's servers know its user",
+        sentinel.address
+    );
+    plan.add(describe(&what, [&commands, &saving]), move || {
+        // With a login that a server refuses, the Sentinel would take that server for dead.
+        for server in local {
+            let as_sentinel = Caller {
+                address: &server.address,
+                login: login.clone(),
+                ..caller.clone()
+            };
+            as_sentinel.call(&["PING"]).map_err(|_| {
+                Halt::Waits(format!(
+                    "the Sentinel gets its logins once {} is installed",
+                    server.address
+                ))
+            })?;
+        }
+        Ok(caller.run(&commands, &saving)?)
+    });
+    Ok(())
+}
