@@ -51,7 +51,7 @@ pub fn with_block(text: &str, lines: &str, is_first: bool) -> Result<String, Str
         }
         (None, None) if is_first => Ok(format!("{block}\n{text}")),
         (None, None) if text.is_empty() => Ok(block),
-        (None, None) => Ok(format!("{}\n\n{block}", text.trim_end())),
+        (None, None) => Ok(format!("{}\n\n{block}", text.trim_ascii_end())),
         _ => Err(format!(
             "it has only one of the lines `# BEGIN pointsman install` and `{}`: remove that line",
             END.trim_end()

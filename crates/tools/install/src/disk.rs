@@ -88,6 +88,18 @@ pub(crate) fn create_directory(path: &Path, mode: u32) -> Result<()> {
     Directory::open(path, Some(mode)).map(drop)
 }
 
+/// Gives a directory to a user, but none of its entries.
+pub(crate) fn give_directory(path: &Path, uid: u32) -> Result<()> {
+    let real = resolve(path)?;
+    let given = || {
+        let directory = File::from(open_without_links(&real, None)?);
+        let mode = directory.metadata()?.permissions().mode() | PRIVATE_DIRECTORY;
+        fchown(&directory, Some(uid), None)?;
+        directory.set_permissions(Permissions::from_mode(mode))
+    };
+    given().map_err(FileOperation::Write.failed_on(path))
+}
+
 /// Gives a file or a directory another name in the same directory.
 pub(crate) fn rename(path: &Path, new_name: &str) -> Result<()> {
     let (directory, name) = Directory::above(path, None)?;

@@ -18,6 +18,7 @@
 //! | `/var/lib/pointsman-guard-NAME` | the order of `--force-primary` |
 //! | `/run/pointsman-install`, `/run/pointsman-install.lock` | the bundle's files while they are examined; a lock |
 //! | `/run/pointsman-guard-NAME/withdrawn` | the mark of a guard that etcd does not know |
+//! | the directory of a Redis or Valkey configuration | gives it to the server's user, if it is root's and is named after the server |
 //! | users | creates `pointsman` and `pointsman-etcd`, with `useradd` |
 //! | systemd | enables, starts, stops and disables Pointsman's units; `--force-primary` also starts the database |
 //!
@@ -56,6 +57,7 @@ mod agent;
 mod disk;
 mod error;
 mod guard;
+mod password;
 mod paths;
 mod programs;
 mod setup;

@@ -59,6 +59,17 @@ pub(crate) fn unit_of(process: &ServerProcess) -> Option<String> {
         .map(str::to_owned)
 }
 
+/// The system's service whose main process has this number.
+pub(crate) fn unit_of_process(id: i32) -> Option<String> {
+    let groups = std::fs::read_to_string(format!("/proc/{id}/cgroup")).ok()?;
+    let mut names = groups.lines().flat_map(|line| line.rsplit('/'));
+    let is_own = |unit: &&str| {
+        unit.ends_with(".service")
+            && property(unit, "MainPID").is_ok_and(|main| main == id.to_string())
+    };
+    names.find(is_own).map(str::to_owned)
+}
+
 /// The name of the socket that would start a service. Most services have none.
 pub(crate) fn socket_of(service: &str) -> String {
     format!("{}.socket", service.trim_end_matches(".service"))

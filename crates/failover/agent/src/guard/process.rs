@@ -175,7 +175,8 @@ impl ServerProcess {
             || is_group_frozen() == Some(true)
     }
 
-    pub(super) fn has_socket(self, inode: u64) -> bool {
+    /// Whether it has the socket with this inode open.
+    pub fn has_socket(self, inode: u64) -> bool {
         let socket = PathBuf::from(format!("socket:[{inode}]"));
         let mut files = fs::read_dir(self.file("fd"))
             .into_iter()

@@ -1,27 +1,26 @@
 //! Prepares a MySQL or MariaDB server: its accounts and its options.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use pointsman_agent::ServerProcess;
 use pointsman_bundle::{ServerPart, with_block};
 use pointsman_config::{MysqlOptions, RestartedWriter};
 use pointsman_scaffold::grants::{self, REJOIN_USER, USER, only_from};
 use pointsman_scaffold::{REJOIN_PASSWORD, System};
 
 use super::host::Host;
+use super::mysql_client::Shell;
 use super::network::admitted_by;
 use super::plan::InstallPlan;
 use super::server::{
-    ADMINISTRATOR_HINT, administrators_password, has_agents, process_of, replace, sql_password,
+    ADMINISTRATOR_HINT, ensure_replaceable, has_agents, process_of, read_settings, replace,
+    sql_password,
 };
 use crate::account::UserAccount;
 use crate::agent::option_file;
-use crate::error::{FileOperation, InstallError, Result, failure, refusal};
-use crate::programs::{self, output_of};
+use crate::error::{FileOperation, InstallError, Result, refusal};
 
 const OPTIONS: &str = "\
 [mysqld]
@@ -42,56 +41,6 @@ const FACTS: &str = "
         'innodb_flush_log_at_trx_commit');
     SELECT CONCAT('plugin ', plugin_name), plugin_status FROM information_schema.plugins;";
 
-/// A session as the administrator, over the server's local socket.
-struct Shell {
-    program: PathBuf,
-    options: Vec<String>,
-    password: Option<String>,
-}
-
-impl Shell {
-    fn new(host: &Host, process: ServerProcess) -> Result<Self> {
-        let beside = process.executable().map(|it| it.with_file_name(""));
-        let directories = beside
-            .into_iter()
-            .chain(["/usr/bin", "/usr/local/bin"].map(PathBuf::from));
-        let clients = directories.flat_map(|it| ["mariadb", "mysql"].map(|name| it.join(name)));
-
-        // Root runs the client, so the database's user must not be able to choose it.
-        let user = host.record().options.login.map(|it| format!("--user={it}"));
-        Ok(Self {
-            program: programs::first_usable(clients)?
-                .ok_or_else(|| refusal!("install the client `mysql` or `mariadb`"))?,
-            options: Vec::from_iter(user),
-            password: administrators_password(host)?,
-        })
-    }
-
-    fn run(&self, format: &str, statements: &str) -> Result<String> {
-        let mut shell = programs::command(&self.program)?;
-        shell.envs(self.password.iter().map(|it| ("MYSQL_PWD", it)));
-        shell
-            .args(["--batch", "--connect-timeout=10", format])
-            .args(&self.options);
-
-        // MariaDB's client repeats a failed statement, with its password.
-        output_of(&mut shell, statements)
-            .map_err(|why| failure!("{}", why.to_string().lines().last().unwrap_or_default()))
-    }
-
-    fn rows(&self, query: &str) -> Result<Vec<(String, String)>> {
-        let text = self.run("--skip-column-names", query)?;
-        let rows = text.lines().filter_map(|line| line.split_once('\t'));
-        Ok(rows
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect())
-    }
-
-    fn change(&self, statements: &str) -> Result<()> {
-        self.run("--skip-column-names", statements).map(drop)
-    }
-}
-
 struct Preparation<'a> {
     host: &'a Host,
     server: &'a ServerPart,
@@ -109,7 +58,7 @@ pub(super) fn plan<'a>(
     options: &MysqlOptions,
 ) -> Result<()> {
     let process = process_of(host, server)?;
-    let shell = Shell::new(host, process)?;
+
     let denied = |why: InstallError| {
         why.during(format_args!(
             "cannot ask {} as its administrator",
@@ -117,6 +66,7 @@ pub(super) fn plan<'a>(
         ))
         .followed_by(ADMINISTRATOR_HINT)
     };
+    let shell = Shell::open(host, process).map_err(denied)?;
     let facts = BTreeMap::from_iter(shell.rows(FACTS).map_err(denied)?);
     let is_mariadb = facts
         .get("version")
@@ -234,7 +184,8 @@ impl<'a> Preparation<'a> {
         }
 
         // The file that is read last decides.
-        let main_text = fs::read_to_string(main).unwrap_or_default();
+        let main_text = std::fs::read(main).unwrap_or_default();
+        let main_text = String::from_utf8_lossy(&main_text);
         let mut included = main_text
             .lines()
             .filter_map(|it| it.trim().strip_prefix("!includedir"));
@@ -244,9 +195,10 @@ impl<'a> Preparation<'a> {
 
         let owner = UserAccount::of_directory(&path.with_file_name(""));
         let owner = owner.map_err(FileOperation::Read.failed_on(&path))?;
-        let earlier = match owner.run(|| fs::read_to_string(&path)).flatten() {
-            Err(why) if why.kind() == std::io::ErrorKind::NotFound => String::new(),
-            read => read.map_err(FileOperation::Read.failed_on(&path))?,
+        let earlier = if path.exists() {
+            read_settings(&owner, &path)?
+        } else {
+            String::new()
         };
 
         let with = |options: &str| {
@@ -262,10 +214,9 @@ impl<'a> Preparation<'a> {
         };
         let text = with(options)?;
         if text != earlier {
+            ensure_replaceable(&owner, &path)?;
             let description = format!("put these options into {}:\n{options}", path.display());
-            plan.add(description, move || {
-                Ok(replace(&owner, &path, text.as_bytes())?)
-            });
+            plan.add(description, move || Ok(replace(&owner, &path, &text)?));
         }
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! Prepares a PostgreSQL server: its roles, `pg_hba.conf` and its settings.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use pointsman_agent::ServerProcess;
@@ -10,7 +9,7 @@ use pointsman_bundle::server_settings::{
     ReportedSettings, WAL_LOG_HINTS, WantedSetting, of_postgres,
 };
 use pointsman_bundle::{ServerPart, with_block};
-use pointsman_config::{Conninfo, PostgresOptions, PostgresTls, ReplicationMode};
+use pointsman_config::{Conninfo, HostPort, PostgresOptions, PostgresTls, ReplicationMode};
 use pointsman_io::postgres::literal;
 use pointsman_scaffold::grants::{self, REJOIN_USER, USER};
 use pointsman_scaffold::{REJOIN_PASSWORD, System};
@@ -20,12 +19,12 @@ use super::host::{Host, reveal};
 use super::network::admitted_by;
 use super::plan::InstallPlan;
 use super::server::{
-    ADMINISTRATOR_HINT, account_of, administrators_password, has_agents, keep_copy,
-    postgres_target, process_of, replace,
+    ADMINISTRATOR_HINT, account_of, administrators_password, ensure_replaceable, has_agents,
+    keep_copy, postgres_target, process_of, read_settings, replace,
 };
 use crate::account::UserAccount;
 use crate::agent::pid_file_line;
-use crate::error::{FileOperation, Result, failure, refusal};
+use crate::error::{Result, failure, refusal};
 use crate::programs::{self, output_of};
 
 /// The superuser's settings. The search path keeps other roles from having their functions run in
@@ -36,14 +35,17 @@ const SESSION: &str = "-c search_path=pg_catalog,pg_temp -c log_statement=none \
      -c pg_stat_statements.track=none -c statement_timeout=60s";
 
 const FACTS: &str = "
-    SELECT name, setting FROM pg_settings WHERE name ~ '^(wal_|data_checksums$|hba_file$|server_version_num$)'
+    SELECT name, setting FROM pg_settings WHERE name ~ '^(wal_|allow_alter_system$|data_checksums$|hba_file$|server_version_num$)'
     UNION ALL SELECT 'pending ' || name, setting FROM pg_file_settings
     UNION ALL SELECT 'in recovery', pg_is_in_recovery()::text
     UNION ALL SELECT 'role ' || rolname, left(coalesce(rolpassword, ''), 3) FROM pg_authid
         WHERE rolname LIKE 'pointsman%'";
 
-const RULE_ERRORS: &str =
-    "SELECT 'line ' || line_number || ': ' || error FROM pg_hba_file_rules WHERE error IS NOT NULL";
+/// The view also has an `error` for a line that the server only warns about, such as `hostssl`
+/// without TLS. Such a line keeps its `type`.
+const RULE_ERRORS: &str = "
+    SELECT 'line ' || line_number || ': ' || error FROM pg_hba_file_rules
+        WHERE error IS NOT NULL AND type IS NULL";
 
 /// Patroni begins the files that it writes with a warning that has this text.
 const BY_PATRONI: &str = "overwritten by Patroni";
@@ -220,8 +222,7 @@ impl<'a> Preparation<'a> {
                 .ok_or_else(|| refusal!("the server hides `hba_file`"))?,
         );
         let account = &self.psql.account;
-        let earlier = account
-            .act(|| fs::read_to_string(&path).map_err(FileOperation::Read.failed_on(&path)))?;
+        let earlier = read_settings(account, &path)?;
         if rules.lines().all(|rule| earlier.contains(rule)) && earlier.contains(BY_PATRONI) {
             return Ok(());
         }
@@ -239,7 +240,7 @@ impl<'a> Preparation<'a> {
         if text == earlier {
             return Ok(());
         }
-        if !can_replace(account, &path) {
+        if ensure_replaceable(account, &path).is_err() {
             if !rules.lines().all(|rule| earlier.contains(rule)) {
                 plan.note(format!(
                     "{} may not replace {}. Add these lines at its top, and reload the server:\n{rules}",
@@ -250,18 +251,27 @@ impl<'a> Preparation<'a> {
             return Ok(());
         }
 
+        // The server would keep its old rules.
+        let errors = self.psql.run(RULE_ERRORS)?;
+        if !errors.is_empty() {
+            return Err(refusal!(
+                "{} has errors, so correct it first:\n{errors}",
+                path.display()
+            ));
+        }
+
         let psql = Rc::clone(&self.psql);
         let description = format!(
             "put these rules into {}, and reload the server:\n{rules}",
             path.display()
         );
         plan.add(description, move || {
-            replace(&psql.account, &path, text.as_bytes())?;
+            replace(&psql.account, &path, &text)?;
 
             // A server whose file has an error keeps its old rules, and cannot start again.
             let errors = psql.run(RULE_ERRORS).unwrap_or_else(|why| why.to_string());
             if !errors.is_empty() {
-                replace(&psql.account, &path, earlier.as_bytes())?;
+                replace(&psql.account, &path, &earlier)?;
                 return Err(
                     failure!("the file would be invalid, and was restored: {errors}").into(),
                 );
@@ -269,6 +279,13 @@ impl<'a> Preparation<'a> {
             Ok(psql.reload()?)
         });
         Ok(())
+    }
+
+    /// PostgreSQL 17 can forbid it, for servers whose files a tool manages.
+    fn allows_alter_system(&self) -> bool {
+        self.facts
+            .get("allow_alter_system")
+            .is_none_or(|it| it != "off")
     }
 
     fn is_primary(&self) -> bool {
@@ -293,6 +310,13 @@ impl<'a> Preparation<'a> {
             return Err(refusal!(
                 "`replication: synchronous` needs PostgreSQL 15 or later: upgrade {address}, or \
                  remove that key"
+            ));
+        }
+
+        if !self.allows_alter_system() && self.options.patroni.is_none() {
+            return Err(refusal!(
+                "`replication: synchronous` needs ALTER SYSTEM, but {address} has \
+                 `allow_alter_system = off`: turn that setting on, or remove that key"
             ));
         }
 
@@ -389,6 +413,11 @@ impl<'a> Preparation<'a> {
             return Ok(());
         }
 
+        if !self.allows_alter_system() {
+            note_for_file(plan, address, &wanted);
+            return Ok(());
+        }
+
         let statements = String::from_iter(wanted.iter().map(
             |WantedSetting {
                  name,
@@ -427,15 +456,15 @@ fn verifier(secret: &SecretRef) -> Result<String> {
     ))
 }
 
-fn can_replace(account: &UserAccount, path: &Path) -> bool {
-    let tested = account.run(|| -> std::io::Result<()> {
-        let real = path.canonicalize()?;
-        Ok(rustix::fs::access(
-            real.with_file_name(""),
-            rustix::fs::Access::WRITE_OK,
-        )?)
-    });
-    tested.flatten().is_ok()
+fn note_for_file(plan: &mut InstallPlan<'_>, address: &HostPort, wanted: &[WantedSetting]) {
+    let lines = wanted
+        .iter()
+        .map(|it| format!("{} = '{}'  # {}\n", it.name, it.value, it.reason));
+    plan.note(format!(
+        "{address} has `allow_alter_system = off`. Put these settings into its postgresql.conf, and \
+         reload it:\n{}",
+        String::from_iter(lines)
+    ));
 }
 
 fn note_for_patroni(plan: &mut InstallPlan<'_>, wanted: &[WantedSetting], spans_regions: bool) {

@@ -15,7 +15,8 @@ use pointsman_scaffold::acl::{AT_SENTINELS, OF_SENTINELS, REDIS};
 
 use super::host::{Host, reveal};
 use super::plan::{Halt, InstallPlan};
-use super::server::{ADMINISTRATOR_HINT, LOGIN_WAIT, keep_copy, trust_of};
+use super::redis_files::ServerFiles;
+use super::server::{ADMINISTRATOR_HINT, LOGIN_WAIT, administrators_password, keep_copy, trust_of};
 use super::system::within;
 use crate::account::UserAccount;
 use crate::disk;
@@ -66,7 +67,10 @@ impl<'a> Caller<'a> {
     ) -> Result<Self> {
         let kept = host.record().options;
         let mut passwords = vec![kept.password_file.clone().map(SecretRef::File)];
-        for (number, password) in configured_passwords().iter().enumerate() {
+
+        // The file may end in a blank line.
+        let given = administrators_password(host)?;
+        for (number, password) in given.iter().chain(&configured_passwords()).enumerate() {
             let path = host.staged(&format!(".requirepass-{number}"));
             disk::write_private(&path, password.as_bytes())?;
             passwords.push(Some(SecretRef::File(path)));
@@ -167,6 +171,33 @@ impl<'a> Caller<'a> {
         }
     }
 
+    /// `users`: the value of `aclfile`.
+    fn plan_file_access(&self, plan: &mut InstallPlan<'_>, users: Option<&String>) -> Result<()> {
+        let text = self.info("server")?;
+        let info = Info::new(&text);
+        let Some(file) = info.text("config_file").filter(|it| !it.is_empty()) else {
+            return Err(refusal!(
+                "{} has no configuration file, in which it must save its users and its role: start \
+                 it with one",
+                self.address
+            ));
+        };
+        let Some(process) = info.text("process_id").and_then(|it| it.parse().ok()) else {
+            return Ok(());
+        };
+
+        // A relative path starts at the server's working directory, in which it writes its data.
+        let users = users.map(PathBuf::from).filter(|it| it.is_absolute());
+        let files = ServerFiles {
+            process,
+            configuration: file.into(),
+            users,
+        };
+        files
+            .plan_access(plan)
+            .map_err(|why| why.during(self.address))
+    }
+
     /// The server names both the file and the user, so the copy is never made as root.
     fn keep_configuration(&self) -> Result<()> {
         let text = self.info("server")?;
@@ -220,7 +251,8 @@ fn configured_passwords() -> Vec<String> {
     });
 
     let mut passwords = Vec::new();
-    for text in files.flat_map(fs::read_to_string) {
+    for bytes in files.flat_map(fs::read) {
+        let text = String::from_utf8_lossy(&bytes);
         let values = text
             .lines()
             .filter_map(|line| line.trim().strip_prefix("requirepass "));
@@ -263,6 +295,8 @@ pub(super) fn plan_server<'a>(
     }
 
     if !commands.is_empty() || host.is_unfinished(&unsaved(address)) {
+        caller.plan_file_access(plan, settings.get("aclfile"))?;
+
         let mut saving = vec![RedisCommand::new("CONFIG REWRITE")];
         saving.extend((!is("aclfile", "")).then(|| RedisCommand::new("ACL SAVE")));
 
@@ -310,6 +344,8 @@ pub(super) fn plan_sentinel<'a>(
     if new_user.is_none() && !host.is_unfinished(&unsaved(&sentinel.address)) {
         return Ok(());
     }
+
+    caller.plan_file_access(plan, None)?;
 
     let servers = host.manifest().hosts().flat_map(|it| &it.servers);
     let servers = servers.filter(|it| it.cluster == sentinel.cluster);

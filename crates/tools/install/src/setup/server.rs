@@ -1,6 +1,6 @@
 //! What all database systems share: finding the server, logging in, and editing its files.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use crate::account::UserAccount;
 use crate::agent::pid_file_line;
 use crate::disk::{self, FileAccess};
 use crate::error::{FileOperation, Result, failure, refusal};
+use crate::password::read_password;
 use crate::systemd::unit_of;
 
 pub(super) const LOGIN_WAIT: Duration = Duration::from_secs(5);
@@ -74,7 +75,7 @@ pub(super) fn has_agents(host: &Host, cluster: &str) -> bool {
 /// The password of `--password-file`.
 pub(super) fn administrators_password(host: &Host) -> Result<Option<String>> {
     let file = host.record().options.password_file.map(SecretRef::File);
-    let password = file.as_ref().map(reveal).transpose();
+    let password = file.as_ref().map(read_password).transpose();
     password.map_err(|why| why.during("--password-file"))
 }
 
@@ -184,8 +185,30 @@ pub(super) fn keep_copy(account: &UserAccount, path: &Path) -> Result<()> {
     })
 }
 
-/// Replaces a file of a server, and keeps a copy. The file keeps its group and its mode.
-pub(super) fn replace(account: &UserAccount, path: &Path, content: &[u8]) -> Result<()> {
+/// Reads a file of a server, with one character for each byte. The servers accept comments in any
+/// encoding, and [`replace`] writes the same bytes again.
+pub(super) fn read_settings(account: &UserAccount, path: &Path) -> Result<String> {
+    let bytes = account.act(|| fs::read(path).map_err(FileOperation::Read.failed_on(path)))?;
+    Ok(bytes.into_iter().map(char::from).collect())
+}
+
+/// Refuses a file that [`replace`] could not write.
+pub(super) fn ensure_replaceable(account: &UserAccount, path: &Path) -> Result<()> {
+    account.act(|| {
+        for file in [path.to_owned(), disk::resolve(path)?] {
+            let directory = file.with_file_name("");
+            rustix::fs::access(&directory, rustix::fs::Access::WRITE_OK)
+                .map_err(|why| FileOperation::Write.failed_on(&directory)(why.into()))?;
+        }
+        Ok(())
+    })
+}
+
+/// Replaces a file of a server, and keeps a copy. The file keeps its group and its mode. `text` is
+/// from [`read_settings`], and only ASCII was added.
+pub(super) fn replace(account: &UserAccount, path: &Path, text: &str) -> Result<()> {
+    let content = Vec::from_iter(text.chars().map(|it| u8::try_from(it).unwrap_or(b'?')));
+
     keep_copy(account, path)?;
     account.act(|| {
         let path = disk::resolve(path)?;
@@ -195,6 +218,6 @@ pub(super) fn replace(account: &UserAccount, path: &Path, content: &[u8]) -> Res
             gid: earlier.as_ref().map(|it| it.gid()),
             mode: earlier.map_or(0o644, |it| it.mode() & 0o777),
         };
-        disk::write(&path, access, content)
+        disk::write(&path, access, content.as_slice())
     })
 }
