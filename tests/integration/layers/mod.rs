@@ -5,6 +5,7 @@
     reason = "a test that cannot read the sources has failed"
 )]
 
+mod guard;
 mod idioms;
 mod modules;
 

@@ -8,7 +8,7 @@ mod standing_down;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
-use pointsman_store_protocol::guards::{ForcedPrimary, GuardReport, GuardStop};
+use pointsman_stored_state::guards::{ForcedPrimary, GuardReport, GuardStop};
 
 use super::activity::{ServerActivity, ServerEnding};
 use super::exchange::Exchange;

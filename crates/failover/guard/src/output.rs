@@ -2,7 +2,7 @@
 
 use pointsman_base::Mono;
 use pointsman_etcd_protocol::{ConnectionChoice, EtcdRequest};
-use pointsman_store_protocol::guards::WriterRecord;
+use pointsman_stored_state::guards::WriterRecord;
 
 /// Identifies a request to etcd, so that its response can be matched.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

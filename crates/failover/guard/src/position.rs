@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
 use pointsman_etcd_protocol::messages::{Compare, Expected, Operation, Range, Transaction};
-use pointsman_store_protocol::guards::{GuardPosition, GuardedLog, POSITIONS, PrimaryState};
+use pointsman_stored_state::guards::{GuardPosition, GuardedLog, POSITIONS, PrimaryState};
 
 use super::stored::{BARRED, StoredGuards};
 use super::terms::GuardTerms;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Done, Operation, Range, Transaction};
-use pointsman_store_protocol::guards::{RecordSeries, StandDownOrder, WriterRecord};
+use pointsman_stored_state::guards::{RecordSeries, StandDownOrder, WriterRecord};
 use serde::Deserialize;
 
 use super::stored::StoredGuards;

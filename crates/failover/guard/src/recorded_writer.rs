@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_store_protocol::guards::WriterRecord;
+use pointsman_stored_state::guards::WriterRecord;
 
 use super::terms::GuardTerms;
 use super::trust::{Doubt, Reading};

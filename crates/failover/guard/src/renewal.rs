@@ -3,7 +3,7 @@
 use pointsman_base::Mono;
 use pointsman_etcd_protocol::messages::{Compare, Done, Expected, Operation, Range, Transaction};
 use pointsman_etcd_protocol::{EtcdRequest, EtcdResponse};
-use pointsman_store_protocol::guards::{
+use pointsman_stored_state::guards::{
     GuardReport, LEASES, RECORDS, REPORTS, STOOD_DOWN, UNVERIFIED,
 };
 

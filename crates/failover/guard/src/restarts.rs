@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_store_protocol::guards::ServerCondition;
+use pointsman_stored_state::guards::ServerCondition;
 
 use super::activity::{ServerActivity, ServerEnding};
 

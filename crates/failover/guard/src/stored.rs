@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Operation, Pair, Range, Transaction};
-use pointsman_store_protocol::guards::{
+use pointsman_stored_state::guards::{
     FORCED, ForcedPrimary, GuardPosition, GuardReport, LEASES, POSITIONS, RECORDS, REPORTS,
     STAND_DOWN, STOOD_DOWN, UNVERIFIED,
 };
@@ -17,7 +17,7 @@ pub(crate) const PRESENT: &str = "present/";
 /// Follows a region's prefix in the key by which a guard confirms that its server accepts no writes
 /// and will accept none. The value is the revision of the bar.
 pub(crate) const STOPPED: &str = "stopped/";
-pub use pointsman_store_protocol::guards::{ALLOWED, BARRED};
+pub use pointsman_stored_state::guards::{ALLOWED, BARRED};
 /// Follows a region's prefix in the key that holds a [`Voided`]. Guards do not use it.
 pub const VOIDED: &str = "voided";
 

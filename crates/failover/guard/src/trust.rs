@@ -18,7 +18,7 @@ use std::fmt;
 use std::time::Duration;
 
 use pointsman_base::{Mono, show_span};
-use pointsman_store_protocol::guards::WriterRecord;
+use pointsman_stored_state::guards::WriterRecord;
 
 use super::stored::Bar;
 

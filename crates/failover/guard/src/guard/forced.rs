@@ -5,7 +5,7 @@
 
 use pointsman_etcd_protocol::EtcdRequest;
 use pointsman_etcd_protocol::messages::{Operation, Range, Transaction};
-use pointsman_store_protocol::guards::{FORCED, ForcedPrimary};
+use pointsman_stored_state::guards::{FORCED, ForcedPrimary};
 
 use super::Guard;
 use crate::output::GuardOutput;

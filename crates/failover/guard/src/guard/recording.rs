@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
 use pointsman_etcd_protocol::EtcdRequest;
-use pointsman_store_protocol::guards::GuardedLog;
+use pointsman_stored_state::guards::GuardedLog;
 
 use super::{Guard, Phase};
 use crate::activity::ServerActivity;
