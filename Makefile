@@ -248,14 +248,16 @@ check-tag:
 	deploy/release/check_tag.py -- "$$TAG"
 
 # Installs what `make release` and `make check-release` need, and upgrades the packages that the image has files from.
-# Needs root on Debian 12, and micromamba unless Helm is installed.
+# Needs root on Debian 12 for amd64, and micromamba unless Helm and Go are installed.
 FETCHED_HELM = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/conda-helm
 HELM ?= $(or $(shell command -v helm),$(FETCHED_HELM)/bin/helm)
 release-tools:
 	apt-get update -qq
 	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
 	    debhelper iproute2 python3 skopeo umoci ca-certificates libc6 libgcc-s1 tzdata
-	command -v $(HELM) || micromamba create -y -q -p $(FETCHED_HELM) --override-channels -c conda-forge kubernetes-helm=4
+	command -v $(HELM) || micromamba create -y -p $(FETCHED_HELM) --file deploy/release/helm.lock
+	test -n "$$(go env GOTOOLCHAIN 2>/dev/null)" || test -x $(FETCHED_GO)/bin/go || \
+	    micromamba create -y -p $(FETCHED_GO) --file deploy/release/go.lock
 
 # Builds an archive of the program, Debian packages, an image, the Helm chart, a bill of materials and checksums into
 # target/artefacts/ARCH. BINARY names a program that is already built. See docs/development/releasing.md.

@@ -1,4 +1,5 @@
-# Builds and publishes the release of a tag. See docs/development/releasing.md.
+# Builds and publishes the release of a tag. See docs/development/releasing.md, which also says how
+# each download is verified.
 name: Release
 
 on:
@@ -18,10 +19,10 @@ jobs:
       contents: read
     # The program and the image get Debian 12's C library. The demo in the image needs namespaces and mounts.
     container:
-      image: rust:1.100-bookworm
+      image: rust:1.100-bookworm@sha256:ade39a710ef85f3506cffcfec3e8a24ba090badef1dff2fb798f71d878833fea
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
@@ -29,7 +30,7 @@ jobs:
       - run: make release-tools
       - run: make release
       - run: make check-release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: release
           path: target/artefacts/amd64
@@ -44,7 +45,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           name: release
       - run: sha256sum --check SHA256SUMS

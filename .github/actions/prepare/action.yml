@@ -6,13 +6,18 @@ runs:
   steps:
     - name: Install micromamba, which fetches Helm, cargo-nextest and actionlint
       shell: bash
+      env:
+        ARCHIVE: micromamba-2.9.0-0.tar.bz2
+        SHA256: 8761c382127e6363bd9e0a2451aa3ef90d071a79133f736e2f759a3bf13040dd
       run: |
-        curl -fsSL https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.9.0-0.tar.bz2 |
-          tar -xj -C /usr/local bin/micromamba
+        cd "$(mktemp -d)"
+        curl -fsSLO "https://conda.anaconda.org/conda-forge/linux-64/$ARCHIVE"
+        echo "$SHA256  $ARCHIVE" | sha256sum --check
+        tar -xjf "$ARCHIVE" -C /usr/local bin/micromamba
     - name: Install Python
       shell: bash
       run: |
-        micromamba create -y -q -p /opt/python --override-channels -c conda-forge "python=$(cat .python-version)" pip
+        micromamba create -y -p /opt/python --file .github/actions/prepare/python.lock
         echo /opt/python/bin >>"$GITHUB_PATH"
     # The checkout belongs to the runner's user. Without this, `pointsman --version` would not name the commit.
     - name: Let root use Git in the checkout
