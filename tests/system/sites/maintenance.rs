@@ -4,6 +4,7 @@
 use super::link::LinkState;
 use super::trio::{ADDED, EU, SITE_LIST, Trio, US, ZONE, answer, is_store_healthy, throughout};
 use super::world::{LEASE, PATIENCE};
+use crate::common::daemon::Daemon;
 use crate::common::etcd::Etcd;
 use crate::common::until;
 use crate::updates::nsupdate;
@@ -29,6 +30,43 @@ async fn a_store_that_is_out_of_quota_counts_as_lost() {
         EU,
         "the order is in force where it was given"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_store_is_an_incident_until_somebody_makes_room() {
+    const IMPACT: &str = "No failover can start, because etcd is full.";
+
+    let mut trio = Trio::prepare_with(Etcd::start_small);
+    let channel = format!(
+        "channels: {{pager: {{webhook: '{}'}}}}\n",
+        trio.us.url("/told")
+    );
+    trio.edit_all("regions:\n", &format!("{channel}regions:\n"));
+    trio.start_all();
+    let page = |stage: &str| {
+        let mut told = trio.us.told().into_iter();
+        told.find(|it| it["execution"] == "etcd-space" && it["stage"] == stage)
+    };
+    let is_shown = |site: &Daemon| site.cli(&["status"]).out.contains(IMPACT);
+
+    let filler = "x".repeat(120_000);
+    until("etcd to run out of space", PATIENCE, || {
+        (0..10).any(|_| !trio.etcd.ctl(0, &["put", "/other", &filler]).0)
+    });
+    until("the incident", PATIENCE, || trio.live().all(is_shown));
+
+    // No site can lead, and a site without a leader waits 30 s before it notifies the channels.
+    until("the page", 2 * PATIENCE, || page("full").is_some());
+    assert!(page("full").unwrap()["text"].to_string().contains(IMPACT));
+
+    trio.etcdctl(&["del", "/other"]);
+    trio.etcdctl(&["compact", "--physical", &trio.etcd.revision(0).to_string()]);
+    trio.etcdctl(&["defrag"]);
+    trio.etcdctl(&["alarm", "disarm"]);
+    until("the resolution", PATIENCE, || page("resolved").is_some());
+    until("the end of the incident", PATIENCE, || {
+        !trio.live().any(is_shown)
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

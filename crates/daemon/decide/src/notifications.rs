@@ -23,6 +23,7 @@ mod questions;
 mod queue;
 pub(crate) mod site_blockers;
 pub(crate) mod store_recovery;
+pub(crate) mod store_space;
 #[cfg(test)]
 mod tests;
 

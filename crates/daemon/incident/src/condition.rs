@@ -33,6 +33,8 @@ pub enum Condition {
     StoppedByGuard(String),
     /// The shared store has lost state.
     StoreBehind,
+    /// The shared store is full, or close to that.
+    StoreSpace,
     /// Role changes are disarmed.
     Disarmed,
     /// Certificates between the hosts expire soon, or have expired.
@@ -102,6 +104,7 @@ impl Condition {
             | Self::Stall(..)
             | Self::Failover(..)
             | Self::StoreBehind
+            | Self::StoreSpace
             | Self::Disarmed
             | Self::Certificates
             | Self::RegionLost(_)

@@ -14,7 +14,7 @@ pub use self::databases::{
     DatabaseAlert, DatabaseTrouble, GuardExposure, GuardVeto, RejoinProgress, ServerDuty,
     ServerSymptom, TroubleKind, TroubledServer,
 };
-pub use self::obstacles::{Obstacle, PromotionDelay};
+pub use self::obstacles::{Obstacle, PromotionDelay, SpaceShortage};
 pub use self::partial::{CheckSymptom, CheckTrouble, SilentNameServer};
 pub use self::workflows::{
     EndedExecution, FailoverRisk, NextStep, OpenQuestion, PossibleAnswer, TriggerKind,

@@ -5,7 +5,7 @@ use pointsman_base::{Timestamp, listed};
 use pointsman_order::{OrderKind, moment};
 use pointsman_workflow::{ExecutionId, quoted};
 
-use crate::findings::{Findings, Obstacle, PromotionDelay};
+use crate::findings::{Findings, Obstacle, PromotionDelay, SpaceShortage};
 use crate::phrases::{sentence, some_of};
 use crate::{IncidentChoice, IncidentText, IncidentTopic, ObstacleKind, TracedIncident};
 
@@ -84,6 +84,7 @@ impl Obstacle {
             }
             Self::Disk { .. }
             | Self::StoreBehind { .. }
+            | Self::StoreSpace(_)
             | Self::Disarmed { .. }
             | Self::Certificates { .. }
             | Self::Channel { .. }
@@ -116,6 +117,12 @@ impl Obstacle {
             ),
             Self::StoreBehind { .. } => {
                 "No failover can start, because etcd has lost state that the sites have.".to_owned()
+            }
+            Self::StoreSpace(SpaceShortage::Near { .. }) => {
+                "Clients are not affected, but no failover can start once etcd is full.".to_owned()
+            }
+            Self::StoreSpace(SpaceShortage::Full) => {
+                "No failover can start, because etcd is full.".to_owned()
             }
             Self::Disarmed { .. } => {
                 "No database can fail over, because Pointsman may have lost state.".to_owned()
@@ -167,6 +174,14 @@ impl Obstacle {
             | Self::Outdated { why }
             | Self::Unjudged { why, .. }
             | Self::Heartbeat { why, .. } => why.clone(),
+            Self::StoreSpace(SpaceShortage::Near { bytes, quota }) => format!(
+                "etcd uses {} MiB, and refuses writes at {} MiB.",
+                bytes >> 20,
+                quota >> 20
+            ),
+            Self::StoreSpace(SpaceShortage::Full) => {
+                "etcd has reached its quota, and refuses all writes (alarm NOSPACE).".to_owned()
+            }
             Self::Disarmed { why } => format!("role changes are disarmed: {why}"),
             Self::Certificates { holders, ends } => format!(
                 "these certificates need a renewal: {}. The earliest expiry is {}.",
@@ -229,6 +244,10 @@ impl Obstacle {
             Self::StoreBehind { .. } => incident.offer(IncidentChoice::with_command(
                 "Compare the copies of the sites:",
                 "pointsman status",
+            )),
+            Self::StoreSpace(_) => incident.offer(IncidentChoice::new(
+                "Delete the keys that do not belong in etcd. Then run `etcdctl compact REVISION`, \
+                 `etcdctl defrag --cluster` and `etcdctl alarm disarm`.",
             )),
             Self::Disarmed { .. } => {
                 let what = "To take over what the databases remember of earlier failovers:";

@@ -260,6 +260,7 @@ fn describe_ended(condition: &Condition, site: &str) -> String {
         ),
         Condition::Disarmed => "workflows may move the primaries of databases again".to_owned(),
         Condition::Certificates => "no certificate is about to expire any more".to_owned(),
+        Condition::StoreSpace => "etcd has enough space again".to_owned(),
         Condition::StoreBehind => format!("{site} no longer uses the shared store"),
         Condition::ServiceDown(_) | Condition::ServiceLost(..) => {
             "the failing service is no longer configured".to_owned()

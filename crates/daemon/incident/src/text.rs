@@ -44,6 +44,8 @@ pub enum ObstacleKind {
     Disk,
     /// The shared store has lost state.
     StoreBehind,
+    /// The shared store is full, or close to that.
+    StoreSpace,
     /// Role changes are disarmed.
     Disarmed,
     /// Certificates expire soon.

@@ -116,13 +116,22 @@ impl Sites {
         self.usage
     }
 
+    /// Whether etcd has refused writes for lack of space, and has not been seen to recover.
+    pub fn is_store_full(&self) -> bool {
+        self.is_store_full
+    }
+
     /// Records what an event of the store means for the connection.
     pub fn note_event(&mut self, event: &SharedEvent) {
         self.is_reading = *event == SharedEvent::Reading;
         match event {
             SharedEvent::Elected { epoch, .. } => self.term = Some(*epoch),
             SharedEvent::Resuming => self.is_resuming = true,
-            SharedEvent::Usage(usage) => self.usage = Some(*usage),
+            SharedEvent::Usage(usage) => {
+                self.usage = Some(*usage);
+                self.is_store_full = false;
+            }
+            SharedEvent::Full => self.is_store_full = true,
             SharedEvent::Trouble(why) => self.outbox.trouble(why.clone()),
             _ => {}
         }

@@ -162,6 +162,7 @@ pub struct Sites {
     /// This process has failed to reach the store at least once.
     was_disconnected: bool,
     usage: Option<StoreUsage>,
+    is_store_full: bool,
     /// The site that holds the key `leader`.
     leader: Option<String>,
     /// The revision at which this process took the key `leader`; `None` if it does not hold the
@@ -276,6 +277,7 @@ impl Sites {
             joined_at: None,
             was_disconnected: false,
             usage: None,
+            is_store_full: false,
             leader: None,
             term: None,
 

@@ -34,6 +34,9 @@ pub enum SharedEvent {
     Away(String),
     /// How much space the store uses.
     Usage(StoreUsage),
+    /// The store refuses writes because it has reached its quota. That holds until the next
+    /// [`Self::Usage`].
+    Full,
 }
 
 /// How much space etcd uses, for all of its clients.
@@ -52,6 +55,11 @@ impl StoreUsage {
     /// The quota, or etcd's default of 2 GiB if it is not known.
     pub fn quota_or_default(&self) -> u64 {
         self.quota.unwrap_or(2 << 30)
+    }
+
+    /// Whether three quarters of that quota are used.
+    pub fn is_nearly_full(&self) -> bool {
+        self.bytes >= self.quota_or_default() / 4 * 3
     }
 }
 

@@ -34,6 +34,8 @@ enum Ended {
     Behind,
     /// The store takes no writes from this process, so it counts as lost at once.
     Refused(String),
+    /// The same, because the store has reached its quota.
+    Full,
 }
 
 impl Ended {
@@ -41,11 +43,7 @@ impl Ended {
     fn of(why: &EtcdError) -> Option<Self> {
         match why.kind() {
             EtcdErrorKind::NoQuorum | EtcdErrorKind::WrongLogin | EtcdErrorKind::Other => None,
-            EtcdErrorKind::NoSpace => Some(Self::Refused(
-                "etcd is out of space (alarm NOSPACE): compact and defragment it, then run \
-                 `etcdctl alarm disarm`"
-                    .to_owned(),
-            )),
+            EtcdErrorKind::NoSpace => Some(Self::Full),
             EtcdErrorKind::Permanent => Some(Self::Refused(format!(
                 "etcd has refused a request ({why}): check the user's permissions, \
                  `--max-request-bytes` and `--max-txn-ops`"
@@ -255,14 +253,19 @@ impl StoreSession {
                     until: now + RETRY_EVERY,
                 };
             }
-            Ended::Refused(why) => {
-                state.lose(&why);
-                // The next lease shows whether etcd takes writes again, and another site can lead
-                // meanwhile.
-                if !self.begin_revoking(false) {
-                    self.continue_without_lease(false, now);
-                }
+            Ended::Refused(why) => self.give_up_lease(&why, now),
+            Ended::Full => {
+                state.notify(SharedEvent::Full);
+                self.give_up_lease(NO_SPACE, now);
             }
+        }
+    }
+
+    /// The next lease shows whether etcd takes writes again, and another site can lead meanwhile.
+    fn give_up_lease(&mut self, why: &str, now: Mono) {
+        self.state.lose(why);
+        if !self.begin_revoking(false) {
+            self.continue_without_lease(false, now);
         }
     }
 
@@ -310,6 +313,8 @@ impl StoreSession {
 /// Why a leader is deposed when its copy of the store may be incomplete.
 const READ_AGAIN: &str = "this site has to read the shared store again";
 const NOT_RENEWED: &str = "the lease was not renewed in time";
+const NO_SPACE: &str = "etcd is out of space (alarm NOSPACE): compact and defragment it, then run \
+                        `etcdctl alarm disarm`";
 
 impl State {
     fn connection_failed(&mut self, error: EtcdError, now: Mono) {

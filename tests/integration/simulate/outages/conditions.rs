@@ -8,8 +8,8 @@ use pointsman_incident::condition::Condition;
 use pointsman_incident::findings::{
     CheckSymptom, CheckTrouble, DatabaseAlert, DatabaseTrouble, FailoverRisk, Findings, GuardVeto,
     NextStep, Obstacle, PromotionDelay, RegionFinding, RegionLoss, RejoinProgress, ServerDuty,
-    ServerSymptom, ServiceFailure, SilentNameServer, SuggestedOrder, TriggerKind, TriggerOutlook,
-    TroubleKind, TroubledServer, WorkflowFinding,
+    ServerSymptom, ServiceFailure, SilentNameServer, SpaceShortage, SuggestedOrder, TriggerKind,
+    TriggerOutlook, TroubleKind, TroubledServer, WorkflowFinding,
 };
 use pointsman_incident::{AlertKind, trace};
 use pointsman_report::problems::grouped;
@@ -101,6 +101,7 @@ fn findings_for(condition: &Condition) -> Findings {
             why,
         }),
         Condition::StoreBehind
+        | Condition::StoreSpace
         | Condition::Disarmed
         | Condition::Certificates
         | Condition::Disk
@@ -215,6 +216,7 @@ fn obstacles() -> Vec<Obstacle> {
     vec![
         Obstacle::Disk { why: why() },
         Obstacle::StoreBehind { why: why() },
+        Obstacle::StoreSpace(SpaceShortage::Full),
         Obstacle::Disarmed { why: why() },
         Obstacle::Outdated { why: why() },
         Obstacle::Certificates {
@@ -291,7 +293,7 @@ fn the_page_of_each_condition_begins_as_its_incident_in_status_does() {
     conditions.extend(obstacles().iter().map(Obstacle::condition));
     assert_eq!(
         HashSet::<_>::from_iter(conditions.iter().map(discriminant)).len(),
-        27
+        28
     );
 
     let it = Installation::new(Conditions::usual(OneSite, false), &[]);

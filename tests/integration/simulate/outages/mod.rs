@@ -17,6 +17,7 @@ mod rehearsals;
 mod restarts;
 mod scripted;
 mod second_chances;
+mod store_space;
 mod teams;
 mod unguarded;
 mod unseen_writer;

@@ -25,6 +25,7 @@ use crate::notifications::outages::{LostRegions, LostServices, Outages, Services
 use crate::notifications::partial_faults::{SilentNameServers, UnmeasuredChecks, UnstableChecks};
 use crate::notifications::site_blockers::SiteBlockers;
 use crate::notifications::store_recovery::StoreRecovery;
+use crate::notifications::store_space::StoreSpace;
 use crate::notifications::{failover_conditions, failover_incident, failure_incident};
 use crate::triggers::stall::StalledFailovers;
 use crate::triggers::{BlockedReturns, BlockedTriggers, UnmovedClients};
@@ -243,6 +244,7 @@ impl Daemon {
         };
         let certificates = CertificateAlarm::new(situation, &self.reported, now);
         incidents.review(&store, role, now, changes);
+        incidents.review(&StoreSpace { situation }, role, now, changes);
         incidents.review(&disarmed, role, now, changes);
         incidents.review(&blockers, role, now, changes);
         incidents.review(&certificates, role, now, changes);

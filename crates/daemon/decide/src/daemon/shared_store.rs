@@ -30,6 +30,7 @@ impl Daemon {
             SharedEvent::Reading
             | SharedEvent::Resuming
             | SharedEvent::Usage(_)
+            | SharedEvent::Full
             | SharedEvent::Trouble(_) => {}
             SharedEvent::Joined(content) => self.join_store(content, now),
             SharedEvent::Changed(changes) => self.follow_store(changes, now),

@@ -24,6 +24,7 @@ pub(crate) enum Source {
     Failovers,
     Guards,
     Store,
+    StoreSpace,
     Arming,
     Certificates,
     Regions,
@@ -58,8 +59,8 @@ pub(super) fn owner_of(condition: &Condition) -> Owner {
         | Condition::Unstable { .. }
         | Condition::Unmeasured { .. }
         | Condition::NameServer(_) => Owner::LeaderOrLoneSite,
-        // Expired certificates cut the sites off from etcd, so that none leads.
-        Condition::Certificates => Owner::LeaderOrLoneSite,
+        // Expired certificates and a full etcd cut the sites off from it, so that none leads.
+        Condition::Certificates | Condition::StoreSpace => Owner::LeaderOrLoneSite,
         // etcd has been lost for many seconds by the time that a guard acts.
         Condition::StoppedByGuard(_) => Owner::LeaderOrAnySite,
         _ => Owner::Leader,
@@ -140,6 +141,7 @@ impl Source {
             Condition::Failover(..) => Self::Failovers,
             Condition::StoppedByGuard(_) => Self::Guards,
             Condition::StoreBehind => Self::Store,
+            Condition::StoreSpace => Self::StoreSpace,
             Condition::Disarmed => Self::Arming,
             Condition::Certificates => Self::Certificates,
             Condition::RegionLost(_) => Self::Regions,
@@ -178,6 +180,7 @@ impl Source {
             | Self::Services
             | Self::SiteBlockers => Duration::from_secs(1),
             Self::Certificates
+            | Self::StoreSpace
             | Self::UnstableChecks
             | Self::UnmeasuredChecks
             | Self::NameServers => Duration::from_secs(2),

@@ -15,6 +15,8 @@ pub enum Obstacle {
     Disk { why: String },
     /// The shared store has lost state that the sites have.
     StoreBehind { why: String },
+    /// The shared store is full, or close to that.
+    StoreSpace(SpaceShortage),
     /// No database may be promoted, because the stored state was lost or restored.
     Disarmed { why: String },
     /// The certificates of these holders expire soon, the first one at `ends`.
@@ -71,6 +73,20 @@ pub enum Obstacle {
     },
 }
 
+/// How short of space the shared store is.
+#[derive(Clone, Copy, Debug)]
+pub enum SpaceShortage {
+    /// It still accepts writes.
+    Near {
+        /// Its size.
+        bytes: u64,
+        /// The size at which it refuses writes.
+        quota: u64,
+    },
+    /// It refuses writes.
+    Full,
+}
+
 /// Why a promotion takes long.
 #[derive(Clone, Debug)]
 pub enum PromotionDelay {
@@ -88,6 +104,7 @@ impl Obstacle {
         match self {
             Self::Disk { .. } => Condition::Disk,
             Self::StoreBehind { .. } => Condition::StoreBehind,
+            Self::StoreSpace(_) => Condition::StoreSpace,
             Self::Disarmed { .. } => Condition::Disarmed,
             Self::Certificates { .. } => Condition::Certificates,
             Self::Channel { channel, .. } => Condition::Channel(channel.clone()),
@@ -114,6 +131,7 @@ impl Obstacle {
         match self {
             Self::Disk { .. } => Some(ObstacleKind::Disk),
             Self::StoreBehind { .. } => Some(ObstacleKind::StoreBehind),
+            Self::StoreSpace(_) => Some(ObstacleKind::StoreSpace),
             Self::Disarmed { .. } => Some(ObstacleKind::Disarmed),
             Self::Certificates { .. } => Some(ObstacleKind::Certificates),
             Self::Channel { .. } => Some(ObstacleKind::Channel),

@@ -16,7 +16,6 @@ use pointsman_geo::LATENCY_KIND;
 use pointsman_latency::STALE_AFTER;
 use pointsman_policy::Duty;
 use pointsman_sign::ParentView;
-use pointsman_store_protocol::StoreUsage;
 use pointsman_workflow::{
     self as workflow, Decision, ExecutionView, Gate, ObligationView, OrderVerb,
 };
@@ -214,10 +213,6 @@ fn this_site(status: &Status) -> Vec<Problem> {
     found
 }
 
-fn is_nearly_full(usage: StoreUsage) -> bool {
-    usage.bytes as f64 >= 0.75 * usage.quota_or_default() as f64
-}
-
 fn store(status: &Status) -> Vec<Problem> {
     let problem =
         |severity, summary: &str| Problem::new(Kind::Store, severity, Subject::Daemon, summary);
@@ -255,10 +250,11 @@ fn store(status: &Status) -> Vec<Problem> {
         found.push(behind.symptom_of(ObstacleKind::StoreBehind));
     }
 
-    if status.store_usage.is_some_and(is_nearly_full) {
-        found.push(
-            problem(Critical, "etcd is close to its quota").because("compact and defragment it"),
-        );
+    if status.store_usage.is_some_and(|it| it.is_nearly_full()) {
+        let filling = problem(Critical, "etcd is close to its quota")
+            .because("compact and defragment it")
+            .symptom_of(ObstacleKind::StoreSpace);
+        found.push(filling);
     }
 
     if let Some(since) = status.state_new_since {

@@ -21,6 +21,8 @@ pub struct Store {
     history: Vec<Change>,
     leases: BTreeMap<i64, Lease>,
     last_lease: i64,
+    /// The size that its status shows.
+    bytes: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -52,6 +54,7 @@ impl Default for Store {
             history: Vec::new(),
             leases: BTreeMap::new(),
             last_lease: 0,
+            bytes: 0,
         }
     }
 }
@@ -60,6 +63,11 @@ impl Store {
     /// The newest revision.
     pub fn revision(&self) -> i64 {
         self.revision
+    }
+
+    /// Sets the size that its status shows.
+    pub fn report_size(&mut self, bytes: i64) {
+        self.bytes = bytes;
     }
 
     /// The keys of a range, in order.
@@ -107,7 +115,10 @@ impl Store {
                 self.end_lease(lease);
                 EtcdResponse::Empty
             }
-            EtcdRequest::Status => EtcdResponse::Status(MemberStatus::default()),
+            EtcdRequest::Status => EtcdResponse::Status(MemberStatus {
+                size: self.bytes,
+                ..MemberStatus::default()
+            }),
             EtcdRequest::Compact(revision) => {
                 self.check_revision(revision)?;
                 self.compacted = revision;

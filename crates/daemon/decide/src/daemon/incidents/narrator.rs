@@ -13,6 +13,7 @@ use crate::daemon::Daemon;
 use crate::findings::{Observer, Scope, failing_channels, is_worth_showing, risks, site_blockers};
 use crate::incidents::{Ending, Narrator, recipients_of};
 use crate::notifications::channels_for;
+use crate::notifications::store_space::StoreSpace;
 
 /// The daemon at one moment, as the source of all texts about incidents.
 pub(super) struct DaemonNarrator<'a> {
@@ -42,6 +43,8 @@ impl<'a> DaemonNarrator<'a> {
                 why: why.to_owned(),
             });
         }
+        let situation = daemon.situation();
+        all.extend(StoreSpace { situation }.obstacle());
         if let Some(why) = daemon.arming.disarmed_because() {
             all.push(Obstacle::Disarmed {
                 why: why.to_owned(),
