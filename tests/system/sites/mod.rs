@@ -23,6 +23,7 @@ mod parted;
 mod repeats;
 mod reports;
 mod rollover;
+mod secrets;
 mod single;
 mod soak;
 mod stalls;
