@@ -202,6 +202,7 @@ if runs outbound_proxy; then
 fi
 if runs page pools_shown; then
     need chromium chromium
+    need libnss3-tools certutil
     # Chromium needs a session bus. The default one would bring the system bus, which cannot be disabled.
     need dbus-x11 'dbus-launch /usr/lib/systemd/user/dbus.socket'
 fi

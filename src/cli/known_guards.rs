@@ -40,7 +40,7 @@ impl KnownGuards {
         };
 
         match inventory {
-            Ok(inventory) if inventory.guards => Self::Certain(everywhere),
+            Ok(inventory) if inventory.has_guards() => Self::Certain(everywhere),
             Ok(_) => Self::Certain(AssumedGuards::default()),
             // The file may belong to another program, such as Ansible.
             Err(why) => {

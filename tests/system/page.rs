@@ -4,6 +4,7 @@
 mod answers;
 mod beacon;
 pub(crate) mod chromium;
+mod console_ca;
 mod database;
 mod hostile;
 mod incident;

@@ -30,6 +30,8 @@ const RENEWED_WITHIN: Duration = Duration::from_secs(365 * DAY.as_secs());
 pub(super) enum Ca {
     /// The sites' API and the agents.
     Hosts,
+    /// The same API, for browsers. It signs only the key of [`Self::Hosts`].
+    Console,
     /// The servers and clients of etcd.
     Etcd,
     /// The members of etcd among each other. etcd's roles do not apply to them.
@@ -40,6 +42,7 @@ impl Ca {
     fn name(self) -> &'static str {
         match self {
             Self::Hosts => "hosts-ca",
+            Self::Console => "console-ca",
             Self::Etcd => "etcd-ca",
             Self::EtcdPeers => "etcd-peer-ca",
         }
@@ -91,6 +94,10 @@ impl Authority {
         self.read(&self.file(ca, "pem"))
     }
 
+    pub fn key_of(&self, ca: Ca) -> Result<KeyPair, String> {
+        KeyPair::from_pem(&self.read(&self.file(ca, "key"))?).map_err(unmade)
+    }
+
     /// The certificate `name` of a host. It is issued if it is missing or outdated.
     pub fn issue(&self, host: &str, name: &str, subject: Subject) -> Result<Issued, String> {
         let name = name.replace('/', "-");
@@ -101,8 +108,9 @@ impl Authority {
         let key = match earlier {
             Some(it) if it.subject == subject && !self.is_due(&it) => return Ok(it),
             // With the same key, a renewal replaces one file, and no reader finds half a pair.
-            Some(it) => KeyPair::from_pem(&it.key),
-            None => KeyPair::generate(),
+            Some(it) if it.subject.common_name == subject.common_name => KeyPair::from_pem(&it.key),
+            // Another user gets another key, because the earlier certificate stays valid.
+            _ => KeyPair::generate(),
         };
 
         let issued = self.sign(subject, &key.map_err(unmade)?)?;
@@ -115,9 +123,7 @@ impl Authority {
     }
 
     fn sign(&self, subject: Subject, key: &KeyPair) -> Result<Issued, String> {
-        let own_key = self.read(&self.file(subject.ca, "key"))?;
-        let own_key = KeyPair::from_pem(&own_key).map_err(unmade)?;
-        let issuer = Issuer::new(self.parameters(subject.ca)?, own_key);
+        let issuer = Issuer::new(self.parameters(subject.ca)?, self.key_of(subject.ca)?);
 
         let (mut parameters, ends) = dated(&subject.common_name, &subject.addresses, LIFETIME)?;
         parameters.use_authority_key_identifier_extension = true;
@@ -139,7 +145,7 @@ impl Authority {
         })
     }
 
-    fn parameters(&self, ca: Ca) -> Result<CertificateParams, String> {
+    pub fn parameters(&self, ca: Ca) -> Result<CertificateParams, String> {
         let name = format!("Pointsman {} {}", self.installation, ca.name());
         let (mut parameters, _) = dated(&name, &[], CA_LIFETIME)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -147,7 +153,7 @@ impl Authority {
         Ok(parameters)
     }
 
-    fn file(&self, ca: Ca, extension: &str) -> PathBuf {
+    pub fn file(&self, ca: Ca, extension: &str) -> PathBuf {
         self.directory.join(format!("{}.{extension}", ca.name()))
     }
 
@@ -186,7 +192,7 @@ fn dated(
     Ok((parameters, begins + lifetime))
 }
 
-fn unmade(why: rcgen::Error) -> String {
+pub(super) fn unmade(why: rcgen::Error) -> String {
     format!("cannot make a certificate: {why}")
 }
 

@@ -8,6 +8,7 @@ use pointsman_bundle::{FileReader, HostPlan};
 use pointsman_scaffold::{AGENT_CERTIFICATE, API_CERTIFICATE, ETCD_CERTIFICATE};
 
 use super::authority::{Authority, Ca, Subject};
+use super::console_ca::ConsoleCa;
 
 /// Certificates and keys, by their paths in a bundle.
 #[derive(Default)]
@@ -18,6 +19,19 @@ pub(super) struct HostCertificates {
 }
 
 pub(super) fn of_host(
+    authority: &Authority,
+    console: &ConsoleCa,
+    host: &HostPlan,
+    has_own_etcd: bool,
+) -> Result<HostCertificates, String> {
+    let mut found = issue(authority, host, has_own_etcd)?;
+    if let Some((chain, _)) = found.files.get_mut(API_CERTIFICATE) {
+        chain.push_str(&console.cross_certificate);
+    }
+    Ok(found)
+}
+
+fn issue(
     authority: &Authority,
     host: &HostPlan,
     has_own_etcd: bool,
@@ -122,5 +136,5 @@ pub(super) fn of_directory(
     for server in &mut all.servers {
         server.guard = None;
     }
-    of_host(authority, &all, has_own_etcd)
+    issue(authority, &all, has_own_etcd)
 }

@@ -2,7 +2,9 @@
 
 mod authority;
 mod certificates;
+mod console_ca;
 mod directory;
+mod lost_guards;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +16,7 @@ use pointsman_bundle::{
 };
 use pointsman_io::Clock;
 use pointsman_scaffold::{
-    AGENT_CERTIFICATE, AGENT_KEY, API_CERTIFICATE, API_KEY, BUNDLES, BundleTarget, CA,
+    AGENT_CERTIFICATE, AGENT_KEY, API_CERTIFICATE, API_KEY, BUNDLES, Blueprint, BundleTarget, CA,
     CONSOLE_TOKEN, ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY, INVENTORY,
 };
 use serde_json::json;
@@ -22,6 +24,7 @@ use serde_json::json;
 pub(super) use self::authority::LIFETIME;
 use self::authority::{AUTHORITY, Authority, Ca, write_private};
 use self::certificates::HostCertificates;
+use self::console_ca::ConsoleCa;
 use self::directory::{HostFile, OperatorDirectory};
 use super::args::{BundleArguments, Common, Output};
 use super::exit::{Done, Exit};
@@ -41,6 +44,8 @@ pub(super) struct WrittenBundles {
     pub targets: Vec<BundleTarget>,
     /// The earliest expiry of the certificates that were issued.
     certificates_end: Option<Timestamp>,
+    /// The directory had no CA for the console, or one for other addresses.
+    has_new_console_ca: bool,
 }
 
 pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
@@ -62,6 +67,7 @@ pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
         print_json(&json!({
             "bundles": Vec::from_iter(bundles),
             "certificates_expire": written.certificates_end,
+            "new_console_ca": written.has_new_console_ca.then_some(Blueprint::CONSOLE_CA),
         }));
         return Ok(());
     }
@@ -80,13 +86,20 @@ pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
         let date = ends.strftime("%Y-%m-%d");
         text += &format!("\nTheir certificates are valid until {date}.\n");
     }
+    if written.has_new_console_ca {
+        text += &format!(
+            "\nThen import {} into your browser. It is valid only for the present addresses of the \
+             sites.\nIf the browser has {CA}, remove that, because it is valid for any website.\n",
+            Blueprint::CONSOLE_CA
+        );
+    }
     print(&text);
     Ok(())
 }
 
 /// What [`create`] adds to a directory.
 pub(super) fn created_names(has_own_etcd: bool) -> Vec<&'static str> {
-    let mut names = vec![AUTHORITY, BUNDLES, CA];
+    let mut names = vec![AUTHORITY, BUNDLES, CA, Blueprint::CONSOLE_CA];
     names.extend([API_CERTIFICATE, API_KEY, AGENT_CERTIFICATE, AGENT_KEY]);
     if has_own_etcd {
         names.extend([ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY]);
@@ -136,9 +149,11 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
     let hosts = plan_hosts(inventory, &configs, api.as_deref())
         .map_err(Exit::No)?
         .0;
+    lost_guards::check(inventory, directory.config(), &path.join(BUNDLES)).map_err(Exit::No)?;
 
     let authority = Authority::open(path, &inventory.installation, renews);
     let has_own_etcd = inventory.has_own_etcd();
+    let mut console = None;
     if inventory.issue_certificates {
         let own = certificates::of_directory(&authority, &hosts, has_own_etcd);
         for (name, (text, reader)) in own.map_err(Exit::Missing)?.files {
@@ -146,16 +161,20 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
                 .map_err(Exit::Missing)?;
         }
         directory = OperatorDirectory::read(path)?;
+
+        let sites = hosts.iter().filter(|it| it.site.is_some());
+        let addresses = sites.flat_map(|it| it.addresses.clone()).collect();
+        console = Some(ConsoleCa::ensure(&authority, addresses).map_err(Exit::Missing)?);
     }
 
     // All bundles are packed before the first is written, so that an error leaves the earlier set.
     let mut archives = BTreeMap::new();
     let mut certificates_end = None;
     for host in &hosts {
-        let issued = if inventory.issue_certificates {
-            certificates::of_host(&authority, host, has_own_etcd).map_err(Exit::Missing)?
-        } else {
-            HostCertificates::default()
+        let issued = match &console {
+            Some(console) => certificates::of_host(&authority, console, host, has_own_etcd)
+                .map_err(Exit::Missing)?,
+            None => HostCertificates::default(),
         };
         certificates_end = certificates_end.into_iter().chain(issued.ends).min();
 
@@ -179,7 +198,15 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
     Ok(WrittenBundles {
         targets: targets.collect(),
         certificates_end,
+        has_new_console_ca,
     })
+}
+
+/// Writes the file that operators import, and returns whether it has changed.
+fn publish_console_ca(directory: &Path, console: &ConsoleCa) -> Result<bool, String> {
+    let earlier = fs::read_to_string(directory.join(Blueprint::CONSOLE_CA)).ok();
+    write_beside(directory, Blueprint::CONSOLE_CA, &console.certificate, true)?;
+    Ok(earlier.as_ref() != Some(&console.certificate))
 }
 
 fn assemble(

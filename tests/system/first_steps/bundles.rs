@@ -10,13 +10,13 @@ use super::{doctor_of, findings, json, run, succeed};
 use crate::common::Scratch;
 
 const PAGER: &str = "https://pager.example.com/T0K3N";
-const INIT: &str = "pointsman init database --offline --system postgres --name shop.example.com \
+pub(super) const INIT: &str = "pointsman init database --offline --system postgres --name shop.example.com \
      --resolver 127.0.0.1:1 --region eu=192.0.2.10 --region us=198.51.100.10 \
      --database eu=127.0.1.1:5432 --database us=localhost:5432 \
      --name-server fra1=127.0.2.1@eu --name-server nyc1=127.0.2.2@us --witness lon1=127.0.2.3";
 const HOSTS: [&str; 5] = ["fra1", "nyc1", "lon1", "127.0.1.1", "localhost"];
 
-fn init(options: &str) -> Scratch {
+pub(super) fn init(options: &str) -> Scratch {
     let scratch = Scratch::new("bundles");
     succeed(
         scratch.path(),
@@ -64,7 +64,7 @@ fn each_secret_reaches_only_the_hosts_that_use_it() {
     assert_eq!(holders("db.password"), HOSTS);
 
     let kept = succeed(at, "ls console.token *.key authority/*.key").out;
-    assert_eq!(kept.lines().count(), 7, "{kept}");
+    assert_eq!(kept.lines().count(), 8, "{kept}");
     for file in kept.lines() {
         assert_eq!(holders(file), [""; 0], "{file}");
     }
@@ -203,6 +203,7 @@ fn an_error_names_its_fix_and_leaves_the_bundles() {
         ),
         ("sed -i s/127.0.2.2/127.0.2.1/ hosts.yaml", "twice"),
         ("sed -i s/^guards/gaurds/ hosts.yaml", "gaurds"),
+        ("sed -i /^guards/d hosts.yaml", "has lost its key `guards`"),
         ("rm hosts.yaml", "installation:"),
         ("rm db.password", "db.password"),
         ("rm -r authority", "backup"),

@@ -3,6 +3,7 @@
 
 mod applications;
 mod bundles;
+pub(crate) mod console_ca;
 mod cycle;
 mod detection;
 mod doctor;
@@ -41,7 +42,7 @@ fn run(directory: &Path, line: &str) -> CommandOutput {
 }
 
 #[track_caller]
-fn succeed(directory: &Path, line: &str) -> CommandOutput {
+pub(crate) fn succeed(directory: &Path, line: &str) -> CommandOutput {
     let output = run(directory, line);
     assert!(output.succeeded(), "{line}\n{output}");
     output

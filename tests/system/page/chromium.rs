@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -28,8 +29,24 @@ pub struct Browser {
 
 impl Browser {
     pub fn start(name: &str) -> Self {
-        let program = find("chromium", "chromium", &[]);
+        Self::start_in(Scratch::new(&format!("{name}-browser")))
+    }
+
+    /// A browser into which an operator has imported a CA for websites.
+    pub fn trusting(name: &str, ca: &Path) -> Self {
         let profile = Scratch::new(&format!("{name}-browser"));
+        let database = profile.path().join(".pki/nssdb");
+        std::fs::create_dir_all(&database).unwrap();
+
+        let mut import = Command::new(find("certutil", "libnss3-tools", &[]));
+        import.args(["-A", "-n", name, "-t", "C,,", "-i"]).arg(ca);
+        import.arg("-d").arg(format!("sql:{}", database.display()));
+        assert!(import.status().unwrap().success());
+        Self::start_in(profile)
+    }
+
+    fn start_in(profile: Scratch) -> Self {
+        let program = find("chromium", "chromium", &[]);
         let (ours, theirs) = UnixStream::pair().unwrap();
         ours.set_read_timeout(Some(PATIENCE)).unwrap();
 
@@ -56,6 +73,7 @@ impl Browser {
             ))
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .env("TMPDIR", profile.path())
+            .env("HOME", profile.path())
             .stdin(std::os::fd::OwnedFd::from(theirs));
         let program =
             Program::start_with_input(&mut command, "Chromium", &profile.path().join("log"));

@@ -40,7 +40,7 @@ pub fn plan_hosts(
         place_etcd(inventory, config, &mut hosts)?;
     }
 
-    let guard = if inventory.guards {
+    let guard = if inventory.has_guards() {
         let issued_by = inventory.issue_certificates.then_some(CA);
         Some(guard_options(sites, &hosts, issued_by.or(api_certificate))?)
     } else {

@@ -13,9 +13,9 @@ pub struct HostInventory {
     /// Each host gets certificates of its own. Otherwise it gets those in the directory.
     #[serde(default)]
     pub issue_certificates: bool,
-    /// Servers of PostgreSQL, MySQL and MariaDB get guards.
+    /// Servers of PostgreSQL, MySQL and MariaDB get guards. `None` if the file lacks the key.
     #[serde(default)]
-    pub guards: bool,
+    guards: Option<bool>,
     /// The names and addresses of each site.
     pub sites: BTreeMap<String, Vec<String>>,
     /// The sites that create Pointsman's own etcd; empty if an existing one is used.
@@ -42,6 +42,16 @@ impl HostInventory {
         Ok(inventory)
     }
 
+    /// Whether the servers of PostgreSQL, MySQL and MariaDB get guards.
+    pub fn has_guards(&self) -> bool {
+        self.guards == Some(true)
+    }
+
+    /// Whether the file has the key `guards`. `pointsman init` always writes it.
+    pub fn mentions_guards(&self) -> bool {
+        self.guards.is_some()
+    }
+
     /// Whether `pointsman install` runs the members of etcd.
     pub fn has_own_etcd(&self) -> bool {
         !self.etcd_founders.is_empty()
@@ -57,7 +67,7 @@ mod tests {
         let text = "{installation: a, sites: {}, guards: 'true', etcd_generation: '2'}";
         let inventory = HostInventory::parse(text).unwrap();
 
-        assert!(inventory.guards);
+        assert!(inventory.has_guards());
         assert_eq!(inventory.etcd_generation, 2);
     }
 }

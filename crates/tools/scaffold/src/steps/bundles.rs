@@ -5,7 +5,7 @@ use pointsman_workflow::quoted;
 
 use super::UserStep;
 use crate::blueprint::{API_PORT, Blueprint};
-use crate::file_names::{BUNDLES, CA, CONSOLE_TOKEN};
+use crate::file_names::{BUNDLES, CONSOLE_TOKEN};
 
 /// A host that has a bundle.
 #[derive(Clone, Debug)]
@@ -37,6 +37,9 @@ impl BundleTarget {
 }
 
 impl Blueprint {
+    /// The certificate that operators import into a browser, which is valid only for the sites.
+    pub const CONSOLE_CA: &str = "pointsman-console-ca.pem";
+
     /// The address of the console at the first site; `None` if there is no login for it.
     pub fn console_url(&self) -> Option<String> {
         let host = self.answers.site_hosts().next()?;
@@ -47,9 +50,10 @@ impl Blueprint {
 
     pub(super) fn open_console(&self) -> UserStep {
         UserStep::manual(format!(
-            "Open the console at {}, and sign in with the token in {CONSOLE_TOKEN}. Import {CA} \
+            "Open the console at {}, and sign in with the token in {CONSOLE_TOKEN}. Import {} \
              into your browser, so that it trusts the site.",
-            self.console_url().unwrap_or_default()
+            self.console_url().unwrap_or_default(),
+            Self::CONSOLE_CA
         ))
     }
 }
