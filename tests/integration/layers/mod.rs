@@ -8,6 +8,7 @@
 mod guard;
 mod idioms;
 mod modules;
+mod privileged;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,7 +21,7 @@ use regex::Regex;
 /// Crates that act on the outside world. They share `io`, and do not depend on each other.
 const ADAPTERS: [&str; 6] = ["probe", "agent", "serve", "dns-notify", "store", "sys"];
 /// All other crates that are not pure. A new crate is pure unless it is listed.
-const IMPURE: [&str; 8] = [
+const IMPURE: [&str; 9] = [
     "io",
     "external-zone",
     "log",
@@ -28,6 +29,7 @@ const IMPURE: [&str; 8] = [
     "control",
     "admin",
     "demo",
+    "install",
     "test-support",
 ];
 const IO_LIBRARIES: [&str; 9] = [
