@@ -32,6 +32,8 @@ PAGE = "manage-hosts"
 NEW_SITE = Node("dxb1", Place.DUBAI, 3)
 ETCD = "pointsman-etcd"
 ETCD_PORTS = 2
+RECORD = "/var/lib/pointsman-install/record.json"
+FORGET = f"pointsman guard db {WRITER.place.value} --forget"
 # The program still runs with one more byte, and counts as another one.
 CHANGE_ETCD = "echo >>/usr/bin/pointsman-etcd"
 
@@ -209,6 +211,15 @@ def refuse_bundles(lab: Lab) -> None:
         over_ssh(lab, command, f"--accept {accepted}")
 
 
+def widen_role_of_guard(lab: Lab) -> None:
+    """Gives the writer's guard the role of an earlier release, and lets the first site forget that it has set it."""
+    site, region = lab.sites[0], WRITER.place.value
+    etcdctl(site, f"role grant-permission guard/db/{region} --prefix readwrite /pointsman/guards/db/{region}/")
+    record = json.loads(site.read(RECORD))
+    del record["parts"]["etcd roles"]
+    site.write(RECORD, json.dumps(record))
+
+
 def limit_secrets(lab: Lab) -> None:
     host = lab.hosts[WRITER]
     rules = host.read(ACCESS_FILE)
@@ -223,10 +234,21 @@ def limit_secrets(lab: Lab) -> None:
         endpoint = f"--endpoints https://{lab.sites[0].node.address}:2479"
         return host.shell(f"cd {DIRECTORY}; etcdctl {identity} {endpoint} {arguments} 2>&1", check=False)
 
-    expect("a guard to use its keys", as_guard(f"del /pointsman/guards/db/{WRITER.place.value}/none").strip() == "0")
-    other = f"/pointsman/guards/db/{STANDBY.place.value}"
-    for arguments in [f"del {other}/barred", "del /pointsman/head", "get --prefix /pointsman/state/", "user list"]:
+    own, other = (f"/pointsman/guards/db/{it.place.value}" for it in [WRITER, STANDBY])
+    widen_role_of_guard(lab)
+    expect("a guard of an earlier bundle to lift its bar", as_guard(f"del {own}/barred").strip() == "0")
+    host.shell(f"mv {DIRECTORY}/forget-* /root; {FORGET}; mv /root/forget-* {DIRECTORY}")
+    lab.sites[0].shell("pointsman install --yes")
+
+    expect("a guard to use its keys", as_guard(f"del {own}/lease/none").strip() == "0")
+    of_sites = [f"del {own}/barred", f"put {own}/allowed x", f"del {own}/stand-down", f"del {other}/lease/none"]
+    for arguments in [*of_sites, "del /pointsman/head", "get --prefix /pointsman/state/", "user list"]:
         expect(f"etcd to deny a guard `{arguments}`", "permission denied" in as_guard(arguments))
+
+    refusal = host.shell(f"runuser -u postgres -- {FORGET} 2>&1", check=False)
+    expect(f"only root to lift a bar: {refusal}", "as root" in refusal)
+    host.shell(FORGET)
+    until_guarded(lab)
 
 
 def keep_quorum(lab: Lab) -> None:

@@ -88,7 +88,13 @@ def etcdctl(site: Host, arguments: str) -> str:
 def move_etcd_leader(lab: Lab, site: Host) -> None:
     statuses = {it: etcdctl(it, "endpoint status").split(", ") for it in lab.sites}
     leader = next(it for it, (_, _, _, _, leads, *_) in statuses.items() if leads == "true")
-    etcdctl(leader, f"move-leader {statuses[site][1]}")
+    command = f"move-leader {statuses[site][1]}"
+    if leader.node == lab.layout.witness and leader.path(ETCDCTL_VARIABLES).exists():
+        # Only the other sites have the login `root`.
+        endpoint = leader.read(ETCDCTL_VARIABLES).split()[0]
+        lab.sites[0].shell(f"env $(cat {ETCDCTL_VARIABLES}) {endpoint} etcdctl {command}")
+    else:
+        etcdctl(leader, command)
 
 
 def start_prometheus(lab: BaseLab) -> None:

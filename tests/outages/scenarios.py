@@ -15,6 +15,7 @@ import partitions
 import synchronous
 import units
 import upgrades
+import witness
 from application import Health
 from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site, powered_off
 from guard_steps import Interruption
@@ -519,6 +520,14 @@ SCENARIOS = [
         bundles.refused,
         STAY,
         layouts=(Layout.THREE_SITES,),
+        has_history=False,
+    ),
+    Scenario(
+        "witness-replaced",
+        witness.replaced,
+        (Outcome.STAY, None),
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        after=(history.failback, witness.search_for_secrets),
         has_history=False,
     ),
     Scenario(

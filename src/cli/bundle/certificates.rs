@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Timestamp;
 use pointsman_bundle::etcd_files::{ADMINISTRATOR, PEER, PEER_CA, SERVER, SITE_USER};
-use pointsman_bundle::{FileReader, HostPlan};
+use pointsman_bundle::{FileReader, HostPlan, forget_identity, witness_user};
 use pointsman_scaffold::{AGENT_CERTIFICATE, API_CERTIFICATE, ETCD_CERTIFICATE};
 
 use super::authority::{Authority, Ca, Subject};
@@ -55,12 +55,15 @@ fn issue(
             FileReader::Daemon,
         ));
     }
-    if host.site.is_some() && has_own_etcd {
-        wanted.push((
-            ETCD_CERTIFICATE.to_owned(),
-            user(SITE_USER),
-            FileReader::Daemon,
-        ));
+    if let Some(site) = &host.site
+        && has_own_etcd
+    {
+        let login = if host.is_witness {
+            user(&witness_user(site))
+        } else {
+            user(SITE_USER)
+        };
+        wanted.push((ETCD_CERTIFICATE.to_owned(), login, FileReader::Daemon));
     }
     if host.etcd.is_some() {
         wanted.extend([
@@ -70,13 +73,14 @@ fn issue(
                 server(Ca::EtcdPeers),
                 FileReader::Etcd,
             ),
-            // A member needs this to join and to leave. Its host has all of etcd's data anyway.
-            (
-                format!("{ADMINISTRATOR}.pem"),
-                user("root"),
-                FileReader::Root,
-            ),
         ]);
+    }
+    if host.etcd.as_ref().is_some_and(|it| !it.is_delegated) {
+        wanted.push((
+            format!("{ADMINISTRATOR}.pem"),
+            user("root"),
+            FileReader::Root,
+        ));
     }
     if host.servers.iter().any(|it| it.agent.is_some()) {
         wanted.push((
@@ -96,6 +100,9 @@ fn issue(
             user(&guarded.guard_user()),
             FileReader::Database,
         ));
+
+        let [certificate, _] = forget_identity(&guarded.cluster, &guarded.region);
+        wanted.push((certificate, user(&guarded.forget_user()), FileReader::Root));
     }
 
     let mut found = HostCertificates::default();

@@ -190,7 +190,15 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
     }
     replace_archives(&path.join(BUNDLES), &archives).map_err(Exit::Missing)?;
 
-    let targets = hosts.iter().map(|host| BundleTarget {
+    let has_new_console_ca = match &console {
+        Some(console) => publish_console_ca(path, console).map_err(Exit::Missing)?,
+        None => false,
+    };
+
+    // A witness can use etcd only once another site has given it its role.
+    let mut in_order = Vec::from_iter(&hosts);
+    in_order.sort_by_key(|host| (host.site.is_none(), host.is_witness));
+    let targets = in_order.into_iter().map(|host| BundleTarget {
         name: host.name.clone(),
         address: host.address().to_owned(),
         contents: host.describe(),

@@ -1,6 +1,7 @@
 //! `guard`: renews a database server's lease, and exits when the lease is lost, so that systemd
 //! stops the server.
 
+mod forget;
 mod service;
 mod unit_status;
 
@@ -8,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_agent::{GuardSettings, GuardedServer, Supervisor as _, forget};
+use pointsman_agent::{GuardSettings, GuardedServer, Supervisor as _};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{ClusterKind, Config, DatabaseOptions, Endpoint, HostPort};
 use pointsman_install::guard_files::WATCHDOG;
@@ -91,7 +92,7 @@ pub(super) fn run(common: &Common, mut arguments: GuardArguments) -> Done {
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     if arguments.forget {
         let done = runtime
-            .block_on(forget(&store, &cluster, &region))
+            .block_on(forget::run(&store, &common.config, &cluster, &region))
             .map_err(Exit::Missing)?;
         print_message(common.output, &done);
         return Ok(());

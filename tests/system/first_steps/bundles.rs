@@ -125,6 +125,78 @@ fn only_a_member_has_a_certificate_that_the_other_members_accept() {
     ));
 }
 
+/// The users as which a host can log in to etcd, each with who may read its key.
+fn logins_for_etcd(at: &Path, host: &str) -> Vec<(String, FileReader)> {
+    let Bundle { manifest, contents } = bundle(at, host);
+    let mut logins = Vec::new();
+    for (name, certificate) in contents {
+        let Some(key) = manifest.files.get(&name.replace(".pem", ".key")) else {
+            continue;
+        };
+
+        fs::write(at.join("login.pem"), certificate).unwrap();
+        let subject = run(
+            at,
+            "openssl verify -no_check_time -CAfile etcd-ca.pem -purpose sslclient login.pem >&2 && \
+             openssl x509 -in login.pem -noout -subject -nameopt RFC2253",
+        );
+        if let Some(user) = subject.out.trim().strip_prefix("subject=CN=") {
+            logins.push((user.to_owned(), key.reader));
+        }
+    }
+    logins
+}
+
+#[test]
+fn only_the_sites_that_serve_have_the_root_of_etcd() {
+    use FileReader::{Daemon, Database, Root};
+
+    let scratch = init("");
+    let at = scratch.path();
+    let assert_logins = |host, expected: &[(&str, FileReader)]| {
+        let expected = expected.iter().map(|(user, it)| ((*user).to_owned(), *it));
+        assert_eq!(logins_for_etcd(at, host), Vec::from_iter(expected));
+    };
+
+    assert_logins("fra1", &[("site", Daemon), ("root", Root)]);
+    assert_logins("lon1", &[("witness/lon1", Daemon)]);
+    assert_logins(
+        "localhost",
+        &[("forget/db/us", Root), ("guard/db/us", Database)],
+    );
+
+    // Otherwise nobody could give etcd its roles.
+    succeed(
+        at,
+        r#"sed -i -E 's,"https://127.0.2.[12]:2479"\, ,,g' pointsman.yaml && pointsman bundle"#,
+    );
+    assert_logins("lon1", &[("witness/lon1", Daemon), ("root", Root)]);
+}
+
+#[test]
+fn the_witness_is_installed_after_the_other_sites() {
+    let scratch = init("");
+    let to_front = "sed -i '/^  fra1:/{h;d}; /^  nyc1:/{H;d}; /^  lon1:/G' pointsman.yaml";
+    succeed(scratch.path(), to_front);
+
+    let printed = json(&succeed(scratch.path(), "pointsman bundle -o json"));
+    let bundles = printed["bundles"].as_array().unwrap().iter();
+    let names = Vec::from_iter(bundles.map(|it| it["name"].as_str().unwrap()));
+    assert_eq!(names[..3], ["fra1", "nyc1", "lon1"]);
+}
+
+#[test]
+fn an_inventory_that_never_had_the_key_guards_gets_a_warning() {
+    let scratch = init("");
+    let at = scratch.path();
+    edit(at, "hosts.yaml", "guards: true", "guards: false");
+    assert!(!succeed(at, "pointsman bundle").err.contains("guards"));
+
+    edit(at, "hosts.yaml", "guards: false", "");
+    let printed = succeed(at, "pointsman bundle");
+    assert!(printed.err.contains("has no key `guards`"), "{printed}");
+}
+
 #[test]
 fn doctor_warns_before_the_certificates_expire_and_bundle_renews_them() {
     let scratch = Scratch::new("bundles");

@@ -86,8 +86,25 @@ fn bundle_keeps_the_secrets_and_renews_expired_certificates_under_the_same_cas()
         let Bundle { manifest, contents } = bundle(at, host);
         assert_eq!(manifest.installation, released.manifest.installation);
         for (name, content) in &released.contents {
-            assert!(contents.get(name) == Some(content), "{name} of {host}");
+            let is_witness_login =
+                name.starts_with("etcd-client.") || name.contains("administrator");
+            let is_kept = match contents.get(name) {
+                // The cross-certificate follows.
+                Some(chain) if name == "api.pem" => chain.starts_with(content),
+                new => new == Some(content),
+            };
+            assert_eq!(
+                is_kept,
+                !(*host == "lon1" && is_witness_login),
+                "{name} of {host}"
+            );
         }
+    }
+
+    succeed(at, "tar xf hosts/fra1.tar -C .. files/api.pem");
+    let chain = "-untrusted ../files/api.pem ../files/api.pem";
+    for ca in ["pointsman-ca.pem", "pointsman-console-ca.pem"] {
+        succeed(at, &format!("{soon} openssl verify -CAfile {ca} {chain}"));
     }
 
     succeed(at, "cp pointsman-ca.pem ../released-ca.pem");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Generation, Mono, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_health_tracker::CheckFingerprint;
-use pointsman_store_protocol::{Changes, Head};
+use pointsman_store_protocol::{Changes, Head, Key};
 
 use crate::content::to_json;
 use crate::site_report::{DatabaseRoles, LastWrites, ScopeSightings, Sighting, SiteReport};
@@ -210,6 +210,11 @@ impl Sites {
     /// Queues a value for this site's key `KIND/SITE`.
     pub(super) fn publish_site_key(&mut self, kind: &str, text: String) {
         let key = format!("{kind}/{}", self.name);
+        debug_assert!(
+            Key::written_by_observer(&self.name).contains(&key),
+            "etcd denies a witness the key {key}"
+        );
+
         self.site_writes.push((key, Some(text)));
     }
 

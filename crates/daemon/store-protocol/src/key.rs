@@ -75,6 +75,21 @@ impl<'a> Key<'a> {
         format!("names/{site}")
     }
 
+    /// All that a site writes if it never leads. A text that ends in a slash is a prefix.
+    ///
+    /// A witness's role in etcd allows only these keys. So a release that adds one must not write
+    /// it at a witness whose role lacks it.
+    pub fn written_by_observer(site: &str) -> Vec<String> {
+        let single = [
+            "names", "sent", "sites", "applied", "clocks", "offers", "tests", "signing",
+        ];
+        let prefixes = ["orders", "answers", "outcomes"];
+
+        let single = single.map(|kind| format!("{kind}/{site}"));
+        let prefixes = prefixes.map(|kind| format!("{kind}/{site}/"));
+        single.into_iter().chain(prefixes).collect()
+    }
+
     /// Whether only leaders write the key, and sites keep a copy of it.
     pub fn is_durable(self) -> bool {
         matches!(self, Self::Head | Self::State(_) | Self::Journal)

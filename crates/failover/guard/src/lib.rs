@@ -69,6 +69,6 @@ pub use role::{GuardedRole, ServerPlacement, ServerSighting};
 pub use rules::FORCED_STATUS;
 pub use stored::{
     ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredPosition,
-    StoredReport, VOIDED, Voided, forgetting, unregistering,
+    StoredReport, VOIDED, Voided, forgetting, keys_of_guards, unregistering,
 };
 pub use terms::{ASK_MAX, GuardTerms};

@@ -21,9 +21,21 @@ pub use pointsman_stored_state::guards::{ALLOWED, BARRED};
 /// Follows a region's prefix in the key that holds a [`Voided`]. Guards do not use it.
 pub const VOIDED: &str = "voided";
 
+/// The kinds of keys that guards write. Their role in etcd allows no others, and a site of an earlier
+/// release may have made that role, so a guard must be able to work without a kind that is added.
+pub(crate) const OWN_KINDS: [&str; 9] = [
+    RECORDS, LEASES, REPORTS, UNVERIFIED, POSITIONS, STOOD_DOWN, FORCED, PRESENT, STOPPED,
+];
+
 /// How long `--forget` lets a writer start although the sites do not vouch for etcd. The permission
 /// must end soon, because a snapshot could bring it back.
 pub const ALLOWED_FOR: Duration = Duration::from_secs(30);
+
+/// What the guards of the region with this prefix write, in this release and in all earlier ones.
+/// The other keys below that prefix, such as the bar, are written by the sites and by `--forget`.
+pub fn keys_of_guards(prefix: &str) -> Vec<Range> {
+    Vec::from(OWN_KINDS.map(|kind| below(&format!("{prefix}{kind}"))))
+}
 
 /// Deletes the record of one guard in the region with this prefix. A bar stays.
 pub fn unregistering(prefix: &str, name: &str) -> Transaction {

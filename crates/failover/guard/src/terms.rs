@@ -61,6 +61,11 @@ impl GuardTerms {
 
     /// This guard's key of a kind, such as `lease/`.
     pub(crate) fn own_key(&self, kind: &str) -> String {
+        debug_assert!(
+            crate::stored::OWN_KINDS.contains(&kind),
+            "etcd denies a guard the keys below {kind}"
+        );
+
         format!("{}{kind}{}", self.region_prefix, self.name)
     }
 }

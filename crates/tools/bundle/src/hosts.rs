@@ -128,12 +128,17 @@ fn place_etcd(
     let names = BTreeSet::from_iter(members.iter().map(|(at, ..)| hosts[*at].name.clone()));
     let may_found = names == BTreeSet::from_iter(inventory.etcd_founders.iter().cloned());
     let cluster = format!("{}-{}", inventory.installation, inventory.etcd_generation);
+
+    // Some member's host must be able to give etcd its roles.
+    let has_member_at_site = members.iter().any(|(at, ..)| !hosts[*at].is_witness);
     for (at, client, peer) in members {
         hosts[at].etcd = Some(EtcdPart {
             client,
             peer,
             may_found,
             cluster: cluster.clone(),
+            is_delegated: hosts[at].is_witness && has_member_at_site,
+            has_divided_logins: true,
         });
     }
     Ok(())

@@ -6,6 +6,7 @@
 
 mod archive;
 mod contents;
+pub mod delegation;
 mod edits;
 mod etcd_version;
 mod hosts;
@@ -22,7 +23,7 @@ pub use hosts::{PlannedHosts, plan_hosts, self_hosted_database};
 pub use inventory::HostInventory;
 pub use manifest::{
     EtcdPart, FileReader, GuardPart, HostPlan, Manifest, PackedFile, SentinelPart, ServerPart,
-    guard_identity,
+    forget_identity, guard_identity, witness_user,
 };
 
 /// The names that the members of Pointsman's own etcd use. Paths are below /etc/pointsman, and
@@ -36,6 +37,6 @@ pub mod etcd_files {
     pub const PEER_CA: &str = "etcd/peer-ca.pem";
     /// The login of etcd's user `root`.
     pub const ADMINISTRATOR: &str = "etcd/administrator";
-    /// The user of all sites.
+    /// The user of all sites but a witness.
     pub const SITE_USER: &str = "site";
 }

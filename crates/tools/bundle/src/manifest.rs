@@ -91,6 +91,11 @@ impl HostPlan {
     }
 }
 
+/// The user as which the witness of this name logs in to Pointsman's own etcd.
+pub fn witness_user(site: &str) -> String {
+    format!("witness/{site}")
+}
+
 /// A member of Pointsman's own etcd.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EtcdPart {
@@ -102,6 +107,13 @@ pub struct EtcdPart {
     pub may_found: bool,
     /// The name of the cluster and of its data directory. Members of another cluster cannot join.
     pub cluster: String,
+    /// Its host lacks the login `root`, so another site adds, promotes and removes it.
+    #[serde(default)]
+    pub is_delegated: bool,
+    /// Witnesses and `guard --forget` have logins of their own, so the guards' logins can be limited
+    /// to the keys that they write. Bundles of 0.3.1 and earlier have no such logins.
+    #[serde(default)]
+    pub has_divided_logins: bool,
 }
 
 impl EtcdPart {
@@ -141,6 +153,16 @@ impl ServerPart {
     pub fn guard_identity(&self) -> [String; 2] {
         guard_identity(&self.cluster, &self.region)
     }
+
+    /// The user as which `guard --forget` logs in to etcd on its host.
+    pub fn forget_user(&self) -> String {
+        format!("forget/{}/{}", self.cluster, self.region)
+    }
+}
+
+/// The files with the certificate of `guard --forget` for etcd, and with its key.
+pub fn forget_identity(cluster: &str, region: &str) -> [String; 2] {
+    ["pem", "key"].map(|kind| format!("forget-{cluster}-{region}.{kind}"))
 }
 
 /// The files with the certificate of a region's guards for etcd, and with its key.

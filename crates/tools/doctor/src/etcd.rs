@@ -62,17 +62,18 @@ fn site_at(setup: &Setup, census: &EtcdCensus, url: &str) -> Option<Part> {
 fn fix(fault: &MembershipFault) -> String {
     match fault {
         MembershipFault::Down { .. } => {
-            "start that member, or open its port to this site; without \
-                                         it, etcd may not survive the loss of a region"
+            "start that member, or open its port to this site; without it, etcd may not survive \
+             the loss of a region. If a witness was replaced, run `pointsman install` at another site"
                 .to_owned()
         }
         MembershipFault::NoMember { .. } => "add a member there; with bundles, run `pointsman \
-                                             install` at that site. If the address is outdated, \
+                                             install` at that site, and for a witness also at \
+                                             another site. If the address is outdated, \
                                              correct `store.etcd.endpoints`"
             .to_owned(),
         MembershipFault::Learner(member) => format!(
-            "with bundles, run `pointsman install` on that member's host; otherwise start the \
-             member, and send `etcdctl member promote {:x}` to etcd's leader",
+            "with bundles, run `pointsman install` on that member's host, and for a witness also \
+             at another site; otherwise start the member, and send `etcdctl member promote {:x}` to etcd's leader",
             member.id
         ),
         MembershipFault::Superseded(member) => format!(

@@ -189,7 +189,9 @@ impl Client {
     }
 
     /// Ensures a user without a password, whom a certificate's common name selects, and a role of
-    /// the same name with these permissions. An existing role gets those that it lacks.
+    /// the same name with these permissions. An existing role gets those that it lacks. If it may
+    /// write exactly a range of `reads`, it loses that permission. It keeps all others, because an
+    /// operator may have added them.
     pub async fn ensure_user(
         &self,
         name: &str,
@@ -211,11 +213,12 @@ impl Client {
         }
 
         // Each change makes etcd refuse the requests that are under way, so only what is missing is
-        // granted.
+        // granted. A grant replaces the one for the same range. The writes come first, so that a
+        // running client never lacks one of them.
         let granted: Permissions = self.ask("etcdserverpb.Auth/RoleGet", account(None)).await?;
         let reads = reads.iter().map(|range| (READ, range));
         let writes = writes.iter().map(|range| (READ_WRITE, range));
-        for (kind, Range { key, end }) in reads.chain(writes) {
+        for (kind, Range { key, end }) in writes.chain(reads) {
             let permission = KeyPermission {
                 kind,
                 key: key.clone(),

@@ -7,22 +7,23 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use pointsman_bundle::delegation::MemberRequest;
 use pointsman_bundle::etcd_files::{ADMINISTRATOR, PEER, PEER_CA, SERVER};
 use pointsman_bundle::membership::{JoinFacts, Joining, Predecessor, can_restart};
 use pointsman_bundle::{EtcdPart, EtcdVersion};
 use pointsman_config::EtcdStore;
 use pointsman_io::Clock;
 use pointsman_io::etcd::{Client, EtcdMember};
-use pointsman_scaffold::ETCD_CA;
+use pointsman_scaffold::{ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY};
 
-use super::etcd_cluster::{self, NO_QUORUM, SeenCluster, as_administrator};
-use super::etcd_predecessor;
+use super::etcd_cluster::{self, NO_QUORUM, RESTART_KEY, SeenCluster, as_administrator};
 use super::etcd_program::EtcdProgram;
 use super::files::ETCD_USER;
 use super::host::{FILES, Host};
 use super::network::{is_open, listen_address};
 use super::plan::{Applied, Halt, InstallPlan};
 use super::system::{has_failed, is_enabled, is_running, unit_has, within, write_unit};
+use super::{etcd_delegation, etcd_predecessor, etcd_roles, etcd_witness};
 use crate::disk::{self, write_public};
 use crate::error::{FileOperation, InstallError, Result, refusal};
 use crate::systemd::{quoted, systemctl};
@@ -39,8 +40,8 @@ pub(super) const ETCDCTL: &str = "/etc/pointsman/etcd/etcdctl.env";
 const ROLES: &str = "etcd roles";
 /// The part in the record that shows that this member has served with its present data.
 pub(super) const SERVED: &str = "etcd member";
-/// The key that a member holds while it restarts.
-const RESTART_KEY: &str = "/pointsman-install/restart";
+/// The part in the record with the ID of the learner that a witness has started last.
+const LEARNER: &str = "etcd learner";
 /// The time for a start, an election, or the copy of a small database.
 const STARTS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -54,6 +55,7 @@ pub(super) struct Member<'a> {
 impl<'a> Member<'a> {
     /// `None` if the host gets no member.
     pub fn of(host: &'a Host) -> Result<Option<Self>> {
+        etcd_witness::check_new_login(host)?;
         let Some(own) = &host.plan().etcd else {
             return Ok(None);
         };
@@ -84,9 +86,34 @@ impl<'a> Member<'a> {
 
     pub fn plan(&'a self, plan: &mut InstallPlan<'a>) {
         self.program.plan(plan);
+        if self.own.is_delegated {
+            etcd_witness::plan_deletion_of_earlier_keys(plan, self.host);
+        }
 
         let seen = self.see();
-        let joining = self.joining(&seen);
+        if seen.is_login_refused {
+            self.plan_wait_for_role(plan);
+            return;
+        }
+
+        self.plan_own_member(plan, &seen);
+        if !self.own.is_delegated {
+            self.plan_roles(plan);
+            etcd_delegation::plan(plan, self.host, &self.store, self.own, &seen);
+        }
+        self.note_unplanned_members(plan, &seen);
+    }
+
+    /// The cluster exists, so this witness must not found one, and can ask for nothing yet.
+    fn plan_wait_for_role(&self, plan: &mut InstallPlan<'_>) {
+        let command = etcd_witness::ask_for_other_site(self.host);
+        let why = format!("etcd admits this witness once you {command}");
+        plan.note(format!("etcd does not know this witness yet: {command}."));
+        plan.add(self.describe(Joining::Add), || Err(Halt::Waits(why)));
+    }
+
+    fn plan_own_member(&'a self, plan: &mut InstallPlan<'a>, seen: &SeenCluster) {
+        let joining = self.joining(seen);
         let is_current = unit_has(ETCD_UNIT, &self.unit()) && self.program.is_run_by(ETCD_UNIT);
         let is_up = joining == Joining::Resume && is_running(ETCD_UNIT);
         let is_only_member = self.store.endpoints.len() == 1;
@@ -119,16 +146,32 @@ impl<'a> Member<'a> {
             plan.add(format!("enable {ETCD_UNIT}"), || self.finish_start());
         }
 
+        if is_up && fs::read_to_string(ETCDCTL).is_ok_and(|it| it != self.etcdctl_variables()) {
+            plan.add(format!("update {ETCDCTL}"), || {
+                Ok(write_public(Path::new(ETCDCTL), &self.etcdctl_variables())?)
+            });
+        }
+        if self.needs_other_site(joining) {
+            plan.note(format!(
+                "Only another site can add this witness's member, so etcd has one member less until \
+                 you {}.",
+                etcd_witness::ask_for_other_site(self.host)
+            ));
+        }
+
         // A host with a new address resumes with its data while it reaches no quorum. This step then
         // waits, and a later round replaces the member.
         let may_lack_vote = !is_only_member && listed.is_none_or(|it| it.is_learner);
-        if joining != Joining::Resume || !self.has_served() || may_lack_vote {
+        let has_request = seen.requests.contains_key(&self.host.plan().name);
+        if joining != Joining::Resume || !self.has_served() || may_lack_vote || has_request {
             plan.add("let the etcd member vote, once it has the data", || {
                 self.await_vote()
             });
         }
+    }
 
-        let roles = etcd_cluster::roles(self.host, &self.store.prefix);
+    fn plan_roles(&'a self, plan: &mut InstallPlan<'a>) {
+        let roles = etcd_roles::roles(self.host.manifest(), self.own, &self.store.prefix);
         let input = format!("{} {roles:?}", self.own.cluster);
         if !self.host.is_set_up(ROLES, &input) {
             plan.add(
@@ -138,7 +181,7 @@ impl<'a> Member<'a> {
                     let grant = || {
                         self.host
                             .runtime
-                            .block_on(etcd_cluster::grant(&self.store, &roles))
+                            .block_on(etcd_roles::grant(&self.store, &roles))
                     };
 
                     // Another site may be creating the same users.
@@ -149,8 +192,6 @@ impl<'a> Member<'a> {
                 },
             );
         }
-
-        self.note_unplanned_members(plan, &seen);
     }
 
     fn describe(&self, joining: Joining) -> String {
@@ -175,8 +216,18 @@ impl<'a> Member<'a> {
         let planned = Vec::from_iter(planned.filter_map(|it| Some((&it.name, it.etcd.as_ref()?))));
         let is_joined = seen.own_member(self.own).is_some();
 
-        let members = seen.members.iter().flatten();
-        for (member, facts) in members.zip(seen.listed.iter().flatten()) {
+        let place = if self.own.is_delegated {
+            format!("at {}", etcd_witness::administrators(self.host))
+        } else {
+            "here".to_owned()
+        };
+
+        for (member, facts) in seen.with_facts() {
+            let request = seen.requests.get(&member.name);
+            if request.is_some_and(|it| it.remove.contains(&member.id)) {
+                continue;
+            }
+
             let mut parts = planned.iter().map(|(_, part)| part);
             if parts.any(|it| member.peer_urls.contains(&it.peer_url())) {
                 continue;
@@ -194,7 +245,7 @@ impl<'a> Member<'a> {
                     member.name
                 ),
                 None => format!(
-                    "Run `pointsman uninstall` on its host. If that is lost, run here, with the \
+                    "Run `pointsman uninstall` on its host. If that is lost, run {place}, with the \
                      `etcdctl` of etcd's release:\n\
                      env $(cat {ETCDCTL}) etcdctl member remove {:x}",
                     member.id
@@ -211,7 +262,77 @@ impl<'a> Member<'a> {
     }
 
     fn remove_predecessors(&self) -> Applied {
+        if self.own.is_delegated {
+            return self.ask_for_member(&self.see(), None);
+        }
         etcd_predecessor::remove_all(self.host, &self.store, self.own)
+    }
+
+    fn needs_other_site(&self, joining: Joining) -> bool {
+        let is_change = matches!(joining, Joining::Add | Joining::Replace | Joining::Succeed);
+        self.own.is_delegated && is_change
+    }
+
+    /// Stops this witness's member for good, and asks the other sites for a new one.
+    fn ask_to_join(&self, seen: &SeenCluster) -> Applied {
+        etcd_predecessor::next_removal(seen)?;
+        if is_running(ETCD_UNIT) && !seen.listed.as_deref().is_some_and(can_restart) {
+            return Err(Halt::Waits(
+                "the etcd member is replaced once the others have a quorum without it".to_owned(),
+            ));
+        }
+
+        // The cluster exists, so a later round must not found one if it reaches no member.
+        self.record_membership()?;
+        self.set_data_aside()?;
+        self.ask_for_member(seen, seen.own_member(self.own))
+    }
+
+    /// Asks for one member at this host's address, in place of `earlier` and of all predecessors.
+    fn ask_for_member(&self, seen: &SeenCluster, earlier: Option<&EtcdMember>) -> Applied {
+        let Some(connection) = &seen.client else {
+            return Err(Halt::Waits(NO_QUORUM.to_owned()));
+        };
+        let abandoned = seen
+            .predecessors()
+            .filter(|(_, it)| it.predecessor == Some(Predecessor::Abandoned));
+        let unwanted = abandoned.map(|(member, _)| member).chain(earlier);
+        let request = MemberRequest {
+            remove: unwanted.map(|it| it.id).collect(),
+            join_at: Some(self.own.peer_url()),
+        };
+
+        let name = &self.host.plan().name;
+        if seen.requests.get(name) != Some(&request) {
+            let stored = connection.store_request(name, Some(&request));
+            self.host.runtime.block_on(stored).map_err(|why| {
+                Halt::Waits(format!(
+                    "etcd does not accept this witness's request yet: {why}"
+                ))
+            })?;
+        }
+        Err(Halt::Waits(format!(
+            "etcd changes this witness's member once you {}",
+            etcd_witness::ask_for_other_site(self.host)
+        )))
+    }
+
+    /// A request that stayed could remove the member the next time that it is down.
+    fn withdraw_request(&self) -> Applied {
+        let seen = self.see();
+        let name = &self.host.plan().name;
+        let Some(connection) = &seen.client else {
+            return Err(Halt::Waits(NO_QUORUM.to_owned()));
+        };
+        if !seen.requests.contains_key(name) || seen.predecessors().next().is_some() {
+            return Ok(());
+        }
+
+        let deleted = self
+            .host
+            .runtime
+            .block_on(connection.store_request(name, None));
+        deleted.map_err(|why| Halt::Waits(format!("etcd keeps this witness's request: {why}")))
     }
 
     fn data(&self) -> PathBuf {
@@ -228,10 +349,23 @@ impl<'a> Member<'a> {
 
     fn joining(&self, seen: &SeenCluster) -> Joining {
         let memberships = self.host.record().etcd_memberships;
+        let mut has_served_here = self.has_served();
+        let mut has_had_data = memberships.contains(&self.own.cluster);
+
+        // A site adds, starts and promotes its learner in one step. For a witness, several rounds
+        // lie between those, and none may take the learner for a member that has lost its data.
+        if self.own.is_delegated
+            && let Some(member) = seen.own_member(self.own)
+        {
+            let is_started = self.host.is_set_up(LEARNER, &member.id.to_string());
+            has_served_here |= is_started;
+            has_had_data &= is_started || !member.is_learner;
+        }
+
         Joining::decide(&JoinFacts {
             has_data: self.has_data(),
-            has_served_here: self.has_served(),
-            has_had_data: memberships.contains(&self.own.cluster),
+            has_served_here,
+            has_had_data,
             may_found: self.own.may_found,
             members: seen.listed.as_deref(),
             has_quorum: seen.client.is_some(),
@@ -246,6 +380,13 @@ impl<'a> Member<'a> {
         if seen.client.is_none() && !self.has_data() && is_running(ETCD_UNIT) {
             systemctl(&["stop", ETCD_UNIT])?;
             seen = self.see();
+        }
+
+        if seen.is_login_refused {
+            return Err(Halt::Waits(NO_QUORUM.to_owned()));
+        }
+        if self.needs_other_site(self.joining(&seen)) {
+            return self.ask_to_join(&seen);
         }
 
         if self.joining(&seen) == Joining::Succeed {
@@ -267,8 +408,8 @@ impl<'a> Member<'a> {
             (Joining::Found, _) => None,
             (Joining::Resume, _) => Some(Vec::new()),
             (Joining::Start, _) => seen.members.clone(),
-            (Joining::Add | Joining::Replace, Some(client)) => {
-                Some(self.add(client, seen.own_member(self.own))?)
+            (Joining::Add | Joining::Replace, Some(connection)) => {
+                Some(self.add(connection.client(), seen.own_member(self.own))?)
             }
             _ => {
                 let why = "the etcd member starts once this host reaches a quorum of the others. If \
@@ -288,6 +429,12 @@ impl<'a> Member<'a> {
             systemctl(&["stop", ETCD_UNIT])?;
             return Err(Halt::Fails(has_failed(ETCD_UNIT)));
         }
+
+        if joining == Joining::Start
+            && let Some(learner) = seen.own_member(self.own).filter(|it| it.is_learner)
+        {
+            self.host.mark_set_up(LEARNER, &learner.id.to_string())?;
+        }
         self.finish_start()
     }
 
@@ -296,20 +443,33 @@ impl<'a> Member<'a> {
         let text = fs::read_to_string(JOIN).map_err(FileOperation::Read.failed_on(JOIN))?;
         write_public(Path::new(JOIN), &text.replace(MAY_JOIN, ""))?;
         systemctl(&["enable", ETCD_UNIT])?;
+        write_public(Path::new(ETCDCTL), &self.etcdctl_variables())?;
 
-        let variables = format!(
-            "ETCDCTL_ENDPOINTS={}\nETCDCTL_CACERT={FILES}/{ETCD_CA}\n\
-             ETCDCTL_CERT={FILES}/{ADMINISTRATOR}.pem\nETCDCTL_KEY={FILES}/{ADMINISTRATOR}.key\n",
-            self.own.client_url()
-        );
-        write_public(Path::new(ETCDCTL), &variables)?;
-
-        let cluster = self.own.cluster.clone();
+        self.record_membership()?;
         Ok(self.host.update_record(|record| {
-            record.etcd_memberships.retain(|it| *it != cluster);
-            record.etcd_memberships.push(cluster);
             record.options.etcd_program = Some(self.program.path.clone());
         })?)
+    }
+
+    fn record_membership(&self) -> Result<()> {
+        let cluster = self.own.cluster.clone();
+        self.host.update_record(|record| {
+            record.etcd_memberships.retain(|it| *it != cluster);
+            record.etcd_memberships.push(cluster);
+        })
+    }
+
+    fn etcdctl_variables(&self) -> String {
+        let [certificate, key] = if self.own.is_delegated {
+            [ETCD_CERTIFICATE, ETCD_KEY].map(str::to_owned)
+        } else {
+            ["pem", "key"].map(|it| format!("{ADMINISTRATOR}.{it}"))
+        };
+        format!(
+            "ETCDCTL_ENDPOINTS={}\nETCDCTL_CACERT={FILES}/{ETCD_CA}\n\
+             ETCDCTL_CERT={FILES}/{certificate}\nETCDCTL_KEY={FILES}/{key}\n",
+            self.own.client_url()
+        )
     }
 
     fn is_joining_closed(&self) -> bool {
@@ -393,10 +553,14 @@ impl<'a> Member<'a> {
 
         let votes = || {
             let seen = self.see();
-            if let (Some(own), Some(client)) = (seen.own_member(self.own), &seen.client)
+            if let (Some(own), Some(connection)) = (seen.own_member(self.own), &seen.client)
                 && own.is_learner
             {
-                let promotion = client.promote_member(&self.store, own.id);
+                if self.own.is_delegated {
+                    let command = etcd_witness::ask_for_other_site(self.host);
+                    return Err(refusal!("only another site can promote it, so {command}"));
+                }
+                let promotion = connection.client().promote_member(&self.store, own.id);
                 self.host.runtime.block_on(promotion)?;
             }
             seen.is_own_healthy()
@@ -406,7 +570,12 @@ impl<'a> Member<'a> {
         within(STARTS_WITHIN, votes).map_err(|why: InstallError| {
             Halt::Waits(format!("the etcd member does not vote yet: {why}"))
         })?;
-        Ok(self.host.mark_set_up(SERVED, &self.own.cluster)?)
+        self.host.mark_set_up(SERVED, &self.own.cluster)?;
+
+        if self.own.is_delegated {
+            self.withdraw_request()?;
+        }
+        Ok(())
     }
 
     fn restart(&self) -> Applied {

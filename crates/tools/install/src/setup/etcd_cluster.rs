@@ -1,17 +1,16 @@
-//! Asks Pointsman's own etcd about its members, and gives it its roles.
+//! Asks Pointsman's own etcd about its members, and about what witnesses want changed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pointsman_bundle::etcd_files::{ADMINISTRATOR, SITE_USER};
-use pointsman_bundle::membership::{ListedEtcdMember, Predecessor};
+use pointsman_bundle::delegation::MemberRequest;
+use pointsman_bundle::etcd_files::ADMINISTRATOR;
+use pointsman_bundle::membership::{ListedEtcdMember, Predecessor, can_restart};
 use pointsman_bundle::{EtcdPart, EtcdVersion};
 use pointsman_config::{EtcdStore, HostPort};
-use pointsman_guard::keys_of_sites;
 use pointsman_io::etcd::messages::{Compare, Expected, Operation, Range, Transaction};
-use pointsman_io::etcd::{Client, EtcdMember, below};
-use pointsman_store_protocol::guards::{WriterRecord, of_region};
+use pointsman_io::etcd::{Client, EtcdError, EtcdErrorKind, EtcdMember, below};
 
 use super::host::Host;
 use super::network::is_here;
@@ -19,6 +18,14 @@ use crate::error::{Result, refusal};
 
 /// What a step says while it waits for a quorum.
 pub(super) const NO_QUORUM: &str = "the set-up of etcd continues once it has a quorum";
+/// The key that a member holds while it restarts.
+pub(super) const RESTART_KEY: &str = "/pointsman-install/restart";
+/// The prefix of the keys with a [`MemberRequest`]; the name of the witness follows.
+const REQUESTS: &str = "/pointsman-install/members/";
+
+pub(super) fn request_key(witness: &str) -> String {
+    format!("{REQUESTS}{witness}")
+}
 
 /// The members, as this host can see them.
 pub(super) struct SeenCluster {
@@ -27,7 +34,69 @@ pub(super) struct SeenCluster {
     /// The same members, for the rules.
     pub listed: Option<Vec<ListedEtcdMember>>,
     /// A connection to a member that has a quorum, and is on another host if possible.
-    pub client: Option<Client>,
+    pub client: Option<QuorumConnection>,
+    /// What the witnesses ask for, by their names. A witness sees only its own request.
+    pub requests: BTreeMap<String, MemberRequest>,
+    /// etcd has a quorum, but no role for this witness.
+    pub is_login_refused: bool,
+}
+
+/// A connection to a member that has a quorum.
+#[derive(Clone)]
+pub(super) struct QuorumConnection {
+    client: Client,
+    power: Power,
+}
+
+/// How this host changes the members.
+#[derive(Clone)]
+enum Power {
+    Root,
+    /// It asks another site. `can_stop`: the others have a quorum while its member is still listed.
+    Witness {
+        name: String,
+        can_stop: bool,
+    },
+}
+
+impl QuorumConnection {
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Takes this host's member out of etcd. A witness leaves that to the next `install` at another
+    /// site.
+    pub async fn remove_member(&self, id: u64) -> Result<(), EtcdError> {
+        let Power::Witness { name, can_stop } = &self.power else {
+            return self.client.remove_member(id).await;
+        };
+        if !can_stop {
+            return Err(EtcdError::other(
+                "etcd needs this member for its quorum: first repair the other members",
+            ));
+        }
+
+        let request = MemberRequest {
+            remove: vec![id],
+            join_at: None,
+        };
+        self.store_request(name, Some(&request)).await
+    }
+
+    /// Stores the request of a witness, or deletes it.
+    pub async fn store_request(
+        &self,
+        witness: &str,
+        request: Option<&MemberRequest>,
+    ) -> Result<(), EtcdError> {
+        let key = request_key(witness);
+        let change = match request {
+            Some(request) => Operation::put(key, serde_json::json!(request).to_string(), 0),
+            None => Operation::Delete(Range::key(key)),
+        };
+        let done = self.client.transact(Transaction::of([change])).await;
+        done.map(drop)
+    }
 }
 
 impl SeenCluster {
@@ -41,23 +110,32 @@ impl SeenCluster {
         members.find(|it| it.peer_urls.contains(&own.peer_url()))
     }
 
+    pub fn with_facts(&self) -> impl Iterator<Item = (&EtcdMember, &ListedEtcdMember)> {
+        let members = self.members.iter().flatten();
+        members.zip(self.listed.iter().flatten())
+    }
+
     /// The members that have this host's name, but another address.
     pub fn predecessors(&self) -> impl Iterator<Item = (&EtcdMember, &ListedEtcdMember)> {
-        let members = self.members.iter().flatten();
-        let members = members.zip(self.listed.iter().flatten());
-        members.filter(|(_, facts)| facts.predecessor.is_some())
+        self.with_facts()
+            .filter(|(_, facts)| facts.predecessor.is_some())
     }
 }
 
-/// The store, as its user `root` reaches it. This host's member comes last.
+/// The store, with the strongest login of this host: `root`, or that of a witness. This host's member
+/// comes last.
 pub(super) fn as_administrator(host: &Host, own: &EtcdPart) -> Result<EtcdStore> {
     let store = host.config.store.etcd.clone();
     let mut store =
         store.ok_or_else(|| refusal!("the bundle's configuration has no `store.etcd`"))?;
 
-    let [certificate, key] = ["pem", "key"].map(|it| host.staged(&format!("{ADMINISTRATOR}.{it}")));
-    store.access.identity = Some((certificate, key));
-    store.user = None;
+    if !own.is_delegated {
+        let [certificate, key] =
+            ["pem", "key"].map(|it| host.staged(&format!("{ADMINISTRATOR}.{it}")));
+        store.access.identity = Some((certificate, key));
+        store.user = None;
+    }
+
     let own_url = own.client_url();
     store
         .endpoints
@@ -75,7 +153,7 @@ async fn see(store: &EtcdStore, own: &EtcdPart, name: &str) -> SeenCluster {
         Some(client) => client.members().await.ok(),
         None => None,
     };
-    let client = members.as_ref().and(client);
+    let mut client = members.as_ref().and(client);
 
     let without_quorum = async {
         let urls = store
@@ -94,11 +172,56 @@ async fn see(store: &EtcdStore, own: &EtcdPart, name: &str) -> SeenCluster {
     if let Some(members) = &members {
         listed = Some(join_all(members.iter().map(|it| examine(store, own, name, it))).await);
     }
+
+    let mut requests = BTreeMap::new();
+    let mut power = Power::Root;
+    let mut readable = below(REQUESTS);
+    if own.is_delegated {
+        power = Power::Witness {
+            name: name.to_owned(),
+            can_stop: listed.as_deref().is_some_and(can_restart),
+        };
+        readable = Range::key(request_key(name));
+    }
+
+    // A connection that cannot read the requests would make it seem that there are none.
+    if let Some(connected) = &client {
+        match read_requests(connected, readable).await {
+            Ok(found) => requests = found,
+            Err(_) => client = None,
+        }
+    }
+
     SeenCluster {
+        is_login_refused: own.is_delegated && client.is_none() && is_login_refused(store).await,
+        client: client.map(|client| QuorumConnection { client, power }),
         members,
         listed,
-        client,
+        requests,
     }
+}
+
+async fn read_requests(
+    client: &Client,
+    range: Range,
+) -> Result<BTreeMap<String, MemberRequest>, EtcdError> {
+    let found = client.all(range).await?;
+    let requests = found.pairs.iter().filter_map(|pair| {
+        let (key, text) = pair.texts()?;
+        let witness = key.strip_prefix(REQUESTS)?.to_owned();
+        Some((witness, serde_json::from_str(text).ok()?))
+    });
+    Ok(requests.collect())
+}
+
+/// Whether a member with a quorum denies this login a read of Pointsman's keys.
+pub(super) async fn is_login_refused(store: &EtcdStore) -> bool {
+    let census = Client::census(store).await;
+    let mut errors = census
+        .endpoints
+        .iter()
+        .filter_map(|it| it.served_by.as_ref().err());
+    errors.any(|why| why.kind() == EtcdErrorKind::Permanent)
 }
 
 async fn examine(
@@ -170,37 +293,4 @@ pub(super) async fn take(
     };
     let is_taken = client.transact(transaction).await?.succeeded;
     Ok(is_taken.then_some((client, lease)))
-}
-
-/// What a user may read, and what it may also write.
-#[derive(Debug)]
-pub(super) struct EtcdRole {
-    reads: Vec<Range>,
-    writes: Vec<Range>,
-}
-
-/// The users of the installation, by their names.
-pub(super) fn roles(host: &Host, prefix: &str) -> BTreeMap<String, EtcdRole> {
-    let role = |reads, writes| EtcdRole { reads, writes };
-    let mut roles = BTreeMap::from([
-        ("root".to_owned(), role(Vec::new(), Vec::new())),
-        (SITE_USER.to_owned(), role(Vec::new(), vec![below(prefix)])),
-    ]);
-
-    let servers = host.manifest().hosts().flat_map(|it| &it.servers);
-    for server in servers.filter(|it| it.guard.is_some()) {
-        let own = below(&of_region(prefix, &server.cluster, &server.region));
-        let mut reads = keys_of_sites(prefix, true);
-        reads.push(Range::key(WriterRecord::key(prefix, &server.cluster)));
-        roles.insert(server.guard_user(), role(reads, vec![own]));
-    }
-    roles
-}
-
-pub(super) async fn grant(store: &EtcdStore, roles: &BTreeMap<String, EtcdRole>) -> Result<()> {
-    let client = Client::connect(store).await?;
-    for (user, role) in roles {
-        client.ensure_user(user, &role.reads, &role.writes).await?;
-    }
-    Ok(client.enable_roles().await?)
 }

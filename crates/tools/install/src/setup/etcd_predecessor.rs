@@ -47,7 +47,7 @@ pub(super) fn remove_all(host: &Host, store: &EtcdStore, own: &EtcdPart) -> Appl
 }
 
 /// The predecessor to remove, and a connection for that. `None` if there is no predecessor.
-fn next_removal(seen: &SeenCluster) -> Result<Option<(&Client, &EtcdMember)>, Halt> {
+pub(super) fn next_removal(seen: &SeenCluster) -> Result<Option<(&Client, &EtcdMember)>, Halt> {
     let Some(listed) = &seen.listed else {
         return Err(Halt::Waits(NO_QUORUM.to_owned()));
     };
@@ -56,7 +56,7 @@ fn next_removal(seen: &SeenCluster) -> Result<Option<(&Client, &EtcdMember)>, Ha
     };
 
     match (removal_blocker(listed, facts), &seen.client) {
-        (None, Some(client)) => Ok(Some((client, member))),
+        (None, Some(connection)) => Ok(Some((connection.client(), member))),
         (Some(RemovalBlocker::StillAnswers), _) => Err(Halt::Waits(format!(
             "the etcd member {member} still answers, and is replaced once it has stopped. If this \
              host succeeds that one, run `pointsman uninstall` there, or shut it down"

@@ -6,8 +6,11 @@
 
 mod etcd;
 mod etcd_cluster;
+mod etcd_delegation;
 mod etcd_predecessor;
 mod etcd_program;
+mod etcd_roles;
+mod etcd_witness;
 mod files;
 mod host;
 mod mysql;
