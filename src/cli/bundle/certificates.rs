@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Timestamp;
 use pointsman_bundle::etcd_files::{ADMINISTRATOR, PEER, PEER_CA, SERVER, SITE_USER};
-use pointsman_bundle::{FileReader, HostPlan};
+use pointsman_bundle::{FileReader, HostPlan, forget_identity, witness_user};
 use pointsman_scaffold::{AGENT_CERTIFICATE, API_CERTIFICATE, ETCD_CERTIFICATE};
 
 use super::authority::{Authority, Ca, Subject};
+use super::console_ca::ConsoleCa;
 
 /// Certificates and keys, by their paths in a bundle.
 #[derive(Default)]
@@ -18,6 +19,19 @@ pub(super) struct HostCertificates {
 }
 
 pub(super) fn of_host(
+    authority: &Authority,
+    console: &ConsoleCa,
+    host: &HostPlan,
+    has_own_etcd: bool,
+) -> Result<HostCertificates, String> {
+    let mut found = issue(authority, host, has_own_etcd)?;
+    if let Some((chain, _)) = found.files.get_mut(API_CERTIFICATE) {
+        chain.push_str(&console.cross_certificate);
+    }
+    Ok(found)
+}
+
+fn issue(
     authority: &Authority,
     host: &HostPlan,
     has_own_etcd: bool,
@@ -41,12 +55,15 @@ pub(super) fn of_host(
             FileReader::Daemon,
         ));
     }
-    if host.site.is_some() && has_own_etcd {
-        wanted.push((
-            ETCD_CERTIFICATE.to_owned(),
-            user(SITE_USER),
-            FileReader::Daemon,
-        ));
+    if let Some(site) = &host.site
+        && has_own_etcd
+    {
+        let login = if host.is_witness {
+            user(&witness_user(site))
+        } else {
+            user(SITE_USER)
+        };
+        wanted.push((ETCD_CERTIFICATE.to_owned(), login, FileReader::Daemon));
     }
     if host.etcd.is_some() {
         wanted.extend([
@@ -56,13 +73,14 @@ pub(super) fn of_host(
                 server(Ca::EtcdPeers),
                 FileReader::Etcd,
             ),
-            // A member needs this to join and to leave. Its host has all of etcd's data anyway.
-            (
-                format!("{ADMINISTRATOR}.pem"),
-                user("root"),
-                FileReader::Root,
-            ),
         ]);
+    }
+    if host.etcd.as_ref().is_some_and(|it| !it.is_delegated) {
+        wanted.push((
+            format!("{ADMINISTRATOR}.pem"),
+            user("root"),
+            FileReader::Root,
+        ));
     }
     if host.servers.iter().any(|it| it.agent.is_some()) {
         wanted.push((
@@ -82,6 +100,9 @@ pub(super) fn of_host(
             user(&guarded.guard_user()),
             FileReader::Database,
         ));
+
+        let [certificate, _] = forget_identity(&guarded.cluster, &guarded.region);
+        wanted.push((certificate, user(&guarded.forget_user()), FileReader::Root));
     }
 
     let mut found = HostCertificates::default();
@@ -122,5 +143,5 @@ pub(super) fn of_directory(
     for server in &mut all.servers {
         server.guard = None;
     }
-    of_host(authority, &all, has_own_etcd)
+    issue(authority, &all, has_own_etcd)
 }

@@ -10,13 +10,13 @@ use super::{doctor_of, findings, json, run, succeed};
 use crate::common::Scratch;
 
 const PAGER: &str = "https://pager.example.com/T0K3N";
-const INIT: &str = "pointsman init database --offline --system postgres --name shop.example.com \
+pub(super) const INIT: &str = "pointsman init database --offline --system postgres --name shop.example.com \
      --resolver 127.0.0.1:1 --region eu=192.0.2.10 --region us=198.51.100.10 \
      --database eu=127.0.1.1:5432 --database us=localhost:5432 \
      --name-server fra1=127.0.2.1@eu --name-server nyc1=127.0.2.2@us --witness lon1=127.0.2.3";
 const HOSTS: [&str; 5] = ["fra1", "nyc1", "lon1", "127.0.1.1", "localhost"];
 
-fn init(options: &str) -> Scratch {
+pub(super) fn init(options: &str) -> Scratch {
     let scratch = Scratch::new("bundles");
     succeed(
         scratch.path(),
@@ -69,7 +69,7 @@ fn each_secret_reaches_only_the_hosts_that_use_it() {
     assert_eq!(holders("heartbeat.password"), HOSTS);
 
     let kept = succeed(at, "ls console.token *.key authority/*.key").out;
-    assert_eq!(kept.lines().count(), 7, "{kept}");
+    assert_eq!(kept.lines().count(), 8, "{kept}");
     for file in kept.lines() {
         assert_eq!(holders(file), [""; 0], "{file}");
     }
@@ -128,6 +128,78 @@ fn only_a_member_has_a_certificate_that_the_other_members_accept() {
         as_site,
         "db/files/agent.pem"
     ));
+}
+
+/// The users as which a host can log in to etcd, each with who may read its key.
+fn logins_for_etcd(at: &Path, host: &str) -> Vec<(String, FileReader)> {
+    let Bundle { manifest, contents } = bundle(at, host);
+    let mut logins = Vec::new();
+    for (name, certificate) in contents {
+        let Some(key) = manifest.files.get(&name.replace(".pem", ".key")) else {
+            continue;
+        };
+
+        fs::write(at.join("login.pem"), certificate).unwrap();
+        let subject = run(
+            at,
+            "openssl verify -no_check_time -CAfile etcd-ca.pem -purpose sslclient login.pem >&2 && \
+             openssl x509 -in login.pem -noout -subject -nameopt RFC2253",
+        );
+        if let Some(user) = subject.out.trim().strip_prefix("subject=CN=") {
+            logins.push((user.to_owned(), key.reader));
+        }
+    }
+    logins
+}
+
+#[test]
+fn only_the_sites_that_serve_have_the_root_of_etcd() {
+    use FileReader::{Daemon, Database, Root};
+
+    let scratch = init("");
+    let at = scratch.path();
+    let assert_logins = |host, expected: &[(&str, FileReader)]| {
+        let expected = expected.iter().map(|(user, it)| ((*user).to_owned(), *it));
+        assert_eq!(logins_for_etcd(at, host), Vec::from_iter(expected));
+    };
+
+    assert_logins("fra1", &[("site", Daemon), ("root", Root)]);
+    assert_logins("lon1", &[("witness/lon1", Daemon)]);
+    assert_logins(
+        "localhost",
+        &[("forget/db/us", Root), ("guard/db/us", Database)],
+    );
+
+    // Otherwise nobody could give etcd its roles.
+    succeed(
+        at,
+        r#"sed -i -E 's,"https://127.0.2.[12]:2479"\, ,,g' pointsman.yaml && pointsman bundle"#,
+    );
+    assert_logins("lon1", &[("witness/lon1", Daemon), ("root", Root)]);
+}
+
+#[test]
+fn the_witness_is_installed_after_the_other_sites() {
+    let scratch = init("");
+    let to_front = "sed -i '/^  fra1:/{h;d}; /^  nyc1:/{H;d}; /^  lon1:/G' pointsman.yaml";
+    succeed(scratch.path(), to_front);
+
+    let printed = json(&succeed(scratch.path(), "pointsman bundle -o json"));
+    let bundles = printed["bundles"].as_array().unwrap().iter();
+    let names = Vec::from_iter(bundles.map(|it| it["name"].as_str().unwrap()));
+    assert_eq!(names[..3], ["fra1", "nyc1", "lon1"]);
+}
+
+#[test]
+fn an_inventory_that_never_had_the_key_guards_gets_a_warning() {
+    let scratch = init("");
+    let at = scratch.path();
+    edit(at, "hosts.yaml", "guards: true", "guards: false");
+    assert!(!succeed(at, "pointsman bundle").err.contains("guards"));
+
+    edit(at, "hosts.yaml", "guards: false", "");
+    let printed = succeed(at, "pointsman bundle");
+    assert!(printed.err.contains("has no key `guards`"), "{printed}");
 }
 
 #[test]
@@ -278,6 +350,7 @@ fn an_error_names_its_fix_and_leaves_the_bundles() {
         ),
         ("sed -i s/127.0.2.2/127.0.2.1/ hosts.yaml", "twice"),
         ("sed -i s/^guards/gaurds/ hosts.yaml", "gaurds"),
+        ("sed -i /^guards/d hosts.yaml", "has lost its key `guards`"),
         ("rm hosts.yaml", "installation:"),
         ("rm db.password", "db.password"),
         ("rm -r authority", "backup"),
