@@ -34,9 +34,9 @@
 //!
 //! | Server | Change |
 //! |---|---|
-//! | PostgreSQL | creates Pointsman's roles and grants; `ALTER SYSTEM`; a reload |
-//! | MySQL, MariaDB | creates Pointsman's accounts; sets the timeout and the heartbeat of replication |
-//! | Redis, Valkey, Sentinel | creates Pointsman's users; changes settings, and has the server save them |
+//! | PostgreSQL | creates Pointsman's roles and grants; sets their announced passwords; `ALTER SYSTEM`; a reload |
+//! | MySQL, MariaDB | creates Pointsman's accounts, and sets their announced passwords; sets the timeout and the heartbeat of replication |
+//! | Redis, Valkey, Sentinel | creates Pointsman's users, and sets their announced passwords; changes settings, and has the server save them |
 //! | Pointsman's etcd | adds, promotes and removes this host's member; users and roles; a guard's record |
 //! | the site on this host | a reload, or a handover to a new process |
 //!

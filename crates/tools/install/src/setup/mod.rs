@@ -31,6 +31,7 @@ mod source;
 mod steps;
 mod surplus;
 mod system;
+mod users;
 mod verify;
 
 use std::path::{PathBuf, absolute};

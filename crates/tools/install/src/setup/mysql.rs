@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use pointsman_bundle::{ServerPart, with_block};
 use pointsman_config::{MysqlOptions, RestartedWriter};
-use pointsman_scaffold::grants::{self, REJOIN_USER, USER, only_from};
+use pointsman_scaffold::grants::{self, MONITOR_USER, Password, REJOIN_USER, USER, only_from};
 use pointsman_scaffold::{REJOIN_PASSWORD, System};
 
 use super::host::Host;
@@ -18,6 +18,7 @@ use super::server::{
     ADMINISTRATOR_HINT, ensure_replaceable, has_agents, process_of, read_settings, replace,
     sql_password,
 };
+use super::users::{OwnUsers, plan_new_passwords, with_new_password};
 use crate::account::UserAccount;
 use crate::agent::option_file;
 use crate::error::{FileOperation, InstallError, Result, refusal};
@@ -89,7 +90,7 @@ pub(super) fn plan<'a>(
 
     // A configuration that was written by hand may have users of its own.
     if options.login.user == USER {
-        preparation.plan_accounts(plan, options)?;
+        preparation.plan_accounts(plan)?;
     }
     // Without `reopen`, a writer that starts read-only would wait for an operator.
     let reopens = options.restarted_writer == RestartedWriter::Reopen;
@@ -105,8 +106,9 @@ impl<'a> Preparation<'a> {
     }
 
     /// Only on the writer, because a replica would get transactions that the writer lacks.
-    fn plan_accounts(&self, plan: &mut InstallPlan<'a>, options: &MysqlOptions) -> Result<()> {
-        let Some(password) = &options.login.password else {
+    fn plan_accounts(&self, plan: &mut InstallPlan<'a>) -> Result<()> {
+        let users = OwnUsers::of(self.host, &self.server.cluster)?;
+        let Some(own) = &users.workflows else {
             return Ok(());
         };
         if !self.is("read_only", "OFF") || !self.replication.is_empty() {
@@ -115,7 +117,8 @@ impl<'a> Preparation<'a> {
 
         // An account counts once it has its privileges, which the statements grant last.
         let existing = self.shell.rows(
-            "SELECT user, host FROM mysql.user WHERE 'Y' IN (Process_priv, Repl_slave_priv)",
+            "SELECT user, host FROM mysql.user WHERE 'Y' IN (Process_priv, Repl_slave_priv) \
+             UNION SELECT user, host FROM mysql.db WHERE user = 'pointsman_monitor'",
         )?;
         let lacking = |user: &str, addresses: &BTreeSet<IpAddr>| {
             let has = |from: &str| existing.contains(&(user.to_owned(), from.to_owned()));
@@ -126,13 +129,34 @@ impl<'a> Preparation<'a> {
         };
 
         let admitted = admitted_by(self.host.manifest(), &self.server.cluster)?;
-        let statements = grants::statements(self.system, Some(&sql_password(password)?));
-        let shown = grants::statements(self.system, None);
+        let heartbeat = users.heartbeat.as_ref().unwrap_or(own);
+        let statements = grants::statements(
+            self.system,
+            Password::Is(&sql_password(&own.password)?),
+            Password::Is(&sql_password(&heartbeat.password)?),
+        );
+        let shown = grants::statements(
+            self.system,
+            Password::InFile(&own.file()),
+            Password::InFile(&heartbeat.file()),
+        );
         self.plan_account(plan, lacking(USER, &admitted.all), statements, &shown);
 
+        if let Some(monitor) = &users.monitor {
+            let password = sql_password(&monitor.password)?;
+            let statements = grants::monitor(self.system, Password::Is(&password));
+            let shown = grants::monitor(self.system, Password::InFile(&monitor.file()));
+            self.plan_account(
+                plan,
+                lacking(MONITOR_USER, &admitted.all),
+                statements,
+                &shown,
+            );
+        }
+
         if let Some(password) = self.host.secret_file(REJOIN_PASSWORD) {
-            let statements = grants::rejoin(self.system, Some(&sql_password(&password)?));
-            let shown = grants::rejoin(self.system, None);
+            let statements = grants::rejoin(self.system, Password::Is(&sql_password(&password)?));
+            let shown = grants::rejoin(self.system, Password::InFile(REJOIN_PASSWORD));
             self.plan_account(
                 plan,
                 lacking(REJOIN_USER, &admitted.servers),
@@ -140,6 +164,29 @@ impl<'a> Preparation<'a> {
                 &shown,
             );
         }
+        self.plan_passwords(plan)
+    }
+
+    /// A user has an account for each address, also for those of retired sites.
+    fn plan_passwords(&self, plan: &mut InstallPlan<'a>) -> Result<()> {
+        let address = &self.server.address;
+        let users = with_new_password(self.host, &self.server.cluster, address)?;
+        let mut statements = String::new();
+        for user in &users {
+            let password = sql_password(&user.password)?;
+            let accounts = self.shell.rows(&format!(
+                "SELECT user, QUOTE(host) FROM mysql.user WHERE user = '{}'",
+                user.name
+            ))?;
+            for (name, from) in accounts {
+                statements += &format!("ALTER USER {name}@{from} IDENTIFIED BY '{password}';\n");
+            }
+        }
+
+        let shell = Rc::clone(&self.shell);
+        plan_new_passwords(plan, self.host, address, users, move || {
+            shell.change(&statements)
+        });
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use pointsman_bundle::server_settings::{
 use pointsman_bundle::{ServerPart, with_block};
 use pointsman_config::{Conninfo, HostPort, PostgresOptions, PostgresTls, ReplicationMode};
 use pointsman_io::postgres::literal;
-use pointsman_scaffold::grants::{self, REJOIN_USER, USER};
+use pointsman_scaffold::grants::{self, MONITOR_USER, Password, REJOIN_USER, USER};
 use pointsman_scaffold::{REJOIN_PASSWORD, System};
 use pointsman_workflow::DatabaseOp;
 
@@ -22,6 +22,7 @@ use super::server::{
     ADMINISTRATOR_HINT, account_of, administrators_password, ensure_replaceable, has_agents,
     keep_copy, postgres_target, process_of, read_settings, replace,
 };
+use super::users::{OwnUsers, plan_new_passwords, with_new_password};
 use crate::account::UserAccount;
 use crate::agent::pid_file_line;
 use crate::error::{Result, failure, refusal};
@@ -152,6 +153,7 @@ pub(super) fn plan<'a>(
     // A configuration that was written by hand may have users of its own.
     if target.user == USER && options.password.is_some() {
         preparation.plan_roles(plan)?;
+        preparation.plan_passwords(plan)?;
         preparation.plan_rules(plan, target.tls)?;
     }
     preparation.plan_settings(plan, process)?;
@@ -167,25 +169,42 @@ impl<'a> Preparation<'a> {
         !self.facts.contains_key(&format!("role {name}"))
     }
 
-    /// A standby gets the roles by replication. An existing role is never changed.
+    /// A standby gets the roles by replication. An existing role keeps its privileges.
     fn plan_roles(&self, plan: &mut InstallPlan<'a>) -> Result<()> {
         if !self.is_primary() {
             return Ok(());
         }
 
+        let system = System::Postgres;
+        let users = OwnUsers::of(self.host, &self.server.cluster)?;
         let mut shown = String::new();
         let mut statements = String::new();
-        if let Some(password) = &self.options.password
+        if let Some(own) = &users.workflows
             && self.lacks_role(USER)
         {
-            shown += &grants::statements(System::Postgres, None);
-            statements += &grants::statements(System::Postgres, Some(&verifier(password)?));
+            let heartbeat = users.heartbeat.as_ref().unwrap_or(own);
+            shown += &grants::statements(
+                system,
+                Password::InFile(&own.file()),
+                Password::InFile(&heartbeat.file()),
+            );
+            statements += &grants::statements(
+                system,
+                Password::Is(&verifier(&own.password)?),
+                Password::Is(&verifier(&heartbeat.password)?),
+            );
+        }
+        if let Some(monitor) = &users.monitor
+            && self.lacks_role(MONITOR_USER)
+        {
+            shown += &grants::monitor(system, Password::InFile(&monitor.file()));
+            statements += &grants::monitor(system, Password::Is(&verifier(&monitor.password)?));
         }
         if let Some(password) = self.host.secret_file(REJOIN_PASSWORD)
             && self.lacks_role(REJOIN_USER)
         {
-            shown += &grants::rejoin(System::Postgres, None);
-            statements += &grants::rejoin(System::Postgres, Some(&verifier(&password)?));
+            shown += &grants::rejoin(system, Password::InFile(REJOIN_PASSWORD));
+            statements += &grants::rejoin(system, Password::Is(&verifier(&password)?));
         }
 
         if !statements.is_empty() {
@@ -202,6 +221,28 @@ impl<'a> Preparation<'a> {
         Ok(())
     }
 
+    /// A standby gets the passwords by replication.
+    fn plan_passwords(&self, plan: &mut InstallPlan<'a>) -> Result<()> {
+        if !self.is_primary() {
+            return Ok(());
+        }
+
+        let address = &self.server.address;
+        let users = with_new_password(self.host, &self.server.cluster, address)?;
+        let mut statements = String::new();
+        for user in &users {
+            let verifier = verifier(&user.password)?;
+            statements += &format!("ALTER ROLE {} PASSWORD '{verifier}';\n", user.name);
+        }
+
+        let psql = Rc::clone(&self.psql);
+        plan_new_passwords(plan, self.host, address, users, move || {
+            psql.run(&format!("BEGIN;\n{statements}COMMIT;\n"))
+                .map(drop)
+        });
+        Ok(())
+    }
+
     fn plan_rules(&self, plan: &mut InstallPlan<'a>, tls: PostgresTls) -> Result<()> {
         let kind = match tls {
             PostgresTls::Disable | PostgresTls::Allow | PostgresTls::Prefer => "host",
@@ -213,8 +254,11 @@ impl<'a> Preparation<'a> {
             .iter()
             .any(|(name, it)| name.starts_with("role ") && it == "md5");
         let method = if has_md5 { "md5" } else { "scram-sha-256" };
-        let rules =
-            admitted_by(self.host.manifest(), &self.server.cluster)?.postgres_rules(kind, method);
+        let has_monitor = OwnUsers::of(self.host, &self.server.cluster)?
+            .monitor
+            .is_some();
+        let admitted = admitted_by(self.host.manifest(), &self.server.cluster)?;
+        let rules = admitted.postgres_rules(kind, method, has_monitor);
 
         let path = PathBuf::from(
             self.facts

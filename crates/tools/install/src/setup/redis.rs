@@ -11,13 +11,14 @@ use pointsman_bundle::{SentinelPart, ServerPart};
 use pointsman_config::{HostPort, RedisLogin, RedisOptions};
 use pointsman_io::redis::{Info, Login, Reply, Session};
 use pointsman_io::{Contact, Net, TrustFiles};
-use pointsman_scaffold::acl::{AT_SENTINELS, OF_SENTINELS, REDIS};
+use pointsman_scaffold::acl::{AT_SENTINELS, OF_CHECKS, OF_SENTINELS, REDIS};
 
 use super::host::{Host, reveal};
 use super::plan::{Halt, InstallPlan};
 use super::redis_files::ServerFiles;
 use super::server::{ADMINISTRATOR_HINT, LOGIN_WAIT, administrators_password, keep_copy, trust_of};
 use super::system::within;
+use super::users::{OwnUser, plan_new_passwords, with_new_password};
 use crate::account::UserAccount;
 use crate::disk;
 use crate::error::{InstallError, Result, failure, refusal};
@@ -133,6 +134,25 @@ impl<'a> Caller<'a> {
         Ok(Some(rules.fold(command, |command, rule| {
             command.with(rule.to_owned(), rule)
         })))
+    }
+
+    fn plan_passwords(
+        &self,
+        plan: &mut InstallPlan<'a>,
+        users: Vec<OwnUser>,
+        saving: Vec<RedisCommand>,
+    ) -> Result<()> {
+        let mut commands = Vec::new();
+        for user in &users {
+            let command = RedisCommand::new(&format!("ACL SETUSER {} resetpass", user.name));
+            commands.push(command.with(format!(">{}", reveal(&user.password)?), ">PASSWORD"));
+        }
+
+        let caller = self.clone();
+        plan_new_passwords(plan, self.host, self.address, users, move || {
+            caller.run(&commands, &saving)
+        });
+        Ok(())
     }
 
     fn settings(&self) -> Result<ReportedSettings> {
@@ -284,6 +304,13 @@ pub(super) fn plan_server<'a>(
         .as_ref()
         .and_then(|it| it.groups.get(&server.region));
     let mut commands = Vec::from_iter(caller.new_user(&options.login, REDIS)?);
+    if let Some(monitor) = &options.monitor {
+        let login = RedisLogin {
+            user: Some(monitor.user.clone()),
+            password: monitor.password.clone(),
+        };
+        commands.extend(caller.new_user(&login, OF_CHECKS)?);
+    }
     if let Some(group) = group {
         commands.extend(caller.new_user(&group.auth, OF_SENTINELS)?);
     }
@@ -294,16 +321,22 @@ pub(super) fn plan_server<'a>(
         commands.push(command);
     }
 
+    let saving_commands = || {
+        let mut saving = vec![RedisCommand::new("CONFIG REWRITE")];
+        saving.extend((!is("aclfile", "")).then(|| RedisCommand::new("ACL SAVE")));
+        saving
+    };
     if !commands.is_empty() || host.is_unfinished(&unsaved(address)) {
         caller.plan_file_access(plan, settings.get("aclfile"))?;
 
-        let mut saving = vec![RedisCommand::new("CONFIG REWRITE")];
-        saving.extend((!is("aclfile", "")).then(|| RedisCommand::new("ACL SAVE")));
-
+        let saving = saving_commands();
         let caller = caller.clone();
         let description = describe(&format!("prepare {address}"), [&commands, &saving]);
         plan.add(description, move || Ok(caller.run(&commands, &saving)?));
     }
+
+    let users = with_new_password(host, &server.cluster, address)?;
+    caller.plan_passwords(plan, users, saving_commands())?;
 
     if is("enable-protected-configs", "no") {
         plan.note(format!(
@@ -341,6 +374,13 @@ pub(super) fn plan_sentinel<'a>(
         .ok_or_else(|| refusal!("the configuration lacks this Sentinel"))?;
     let caller = Caller::administrator(host, &sentinel.address, options)?;
     let new_user = caller.new_user(&sentinels.login, AT_SENTINELS)?;
+
+    // `init` gives the workflows one login for the servers and the Sentinels.
+    if new_user.is_none() && sentinels.login == options.login {
+        let mut users = with_new_password(host, &sentinel.cluster, &sentinel.address)?;
+        users.retain(|it| sentinels.login.user.as_deref() == Some(it.name));
+        caller.plan_passwords(plan, users, vec![RedisCommand::new("SENTINEL FLUSHCONFIG")])?;
+    }
     if new_user.is_none() && !host.is_unfinished(&unsaved(&sentinel.address)) {
         return Ok(());
     }

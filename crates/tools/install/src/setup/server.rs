@@ -121,20 +121,30 @@ pub(super) async fn log_in(host: &Host, server: &ServerPart) -> Result<(), Failu
     let net = Net::new();
     let mut contact = Contact::new(LOGIN_WAIT);
 
+    // A witness has only the login of the checks.
+    let monitor = if host.plan().is_witness {
+        cluster.kind.monitor()
+    } else {
+        None
+    };
+    let user = monitor.map(|it| it.user.as_str());
+    let password = |own: &Option<SecretRef>| monitor.map_or(own, |it| &it.password).clone();
+
     match cluster.kind.database() {
         Some(DatabaseOptions::Postgres(options)) => {
             let Some(target) = postgres_target(host, server) else {
                 return Ok(());
             };
+            let password = password(&options.password);
             let login = postgres::Login {
                 address,
                 pinned: None,
-                user: &target.user,
+                user: user.unwrap_or(&target.user),
                 database: &target.database,
                 tls: target.tls,
                 ca: options.ca.as_deref(),
                 identity: options.identity.as_ref(),
-                password: options.password.as_ref(),
+                password: password.as_ref(),
                 application_name: "pointsman install",
             };
             let opened = postgres::Session::open(&mut contact, &net, &login).await;
@@ -142,10 +152,11 @@ pub(super) async fn log_in(host: &Host, server: &ServerPart) -> Result<(), Failu
         }
         Some(DatabaseOptions::Mysql(options)) => {
             let tls = trust_of(options.login.tls.as_ref());
+            let password = password(&options.login.password);
             let login = mysql::Login {
                 address,
-                user: &options.login.user,
-                password: options.login.password.as_ref(),
+                user: user.unwrap_or(&options.login.user),
+                password: password.as_ref(),
                 tls: tls.as_ref(),
             };
             let opened = mysql::Session::open(&mut contact, &net, &login).await;
@@ -153,10 +164,11 @@ pub(super) async fn log_in(host: &Host, server: &ServerPart) -> Result<(), Failu
         }
         Some(DatabaseOptions::Redis(options)) => {
             let tls = trust_of(options.tls.as_ref());
+            let password = password(&options.login.password);
             let login = redis::Login {
                 address,
-                user: options.login.user.as_deref(),
-                password: options.login.password.as_ref(),
+                user: user.or(options.login.user.as_deref()),
+                password: password.as_ref(),
                 tls: tls.as_ref(),
             };
             let mut session = redis::Session::open(&mut contact, &net, &login).await?;

@@ -80,6 +80,7 @@ impl<'a> Steps<'a> {
 
         surplus::plan(&mut plan, host, self.earlier.as_ref())?;
         self.plan_files(&mut plan, given, terminal)?;
+        super::users::plan_announcements(&mut plan, host)?;
         for server in &own.servers {
             self.tolerate_later(&mut plan, |plan| prepare_server(plan, host, server))?;
         }

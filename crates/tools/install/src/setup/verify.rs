@@ -112,7 +112,7 @@ pub(super) fn missing(host: &Host) -> Vec<String> {
         missing.push(format!(
             "The database does not admit Pointsman from here:\n{}\nInstall the bundles of its \
              hosts. If an earlier installation has created Pointsman's users,\ngive them the \
-             passwords in {PASSWORD} and {REJOIN_PASSWORD}.",
+             passwords in {PASSWORD}, {REJOIN_PASSWORD} and the other files that end in .password.",
             refusals.join("\n")
         ));
     }
