@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::rollover::{sign, until_keys_are_in_force};
-use super::trio::{Trio, US, ZONE};
+use super::trio::{Trio, ZONE};
 use super::world::PATIENCE;
 use crate::common::{ports, until};
 use crate::transfer::world::SECRET;
@@ -22,16 +22,17 @@ fn add_secrets(trio: &Trio) {
          regions:\n"
     );
     trio.edit_all("regions:\n", &channels);
-    trio.edit_all("/healthz\"}", "/healthz\", bearer: {file: token}}");
+    trio.edit_all(
+        "/healthz\"}",
+        "/healthz\", headers: {X-Key: {file: token}}}",
+    );
 
     let stages = format!(
         "stages:
   program:
     agent: exec
     spec: {{command: [/bin/sh, -c, 'echo \"echoed $TOKEN\"'], env: {{TOKEN: {{file: token}}}}}}
-  dial: {{agent: dial, spec: {{service: shop}}}}
   request:
-    after: [program, dial]
     agent: http
     spec: {{url: '{closed}/refused', headers: {{Authorization: {{file: token}}}}}}
 "
@@ -68,7 +69,6 @@ async fn no_revision_of_etcd_has_a_secret() {
 
     trio.add(1, "updated");
     trio.eu.set_healthy(false);
-    trio.until_answer("shop", US);
 
     // A snapshot has every value since the start.
     let history = || String::from_utf8_lossy(&fs::read(trio.etcd.snapshot()).unwrap()).into_owned();
