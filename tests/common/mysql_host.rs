@@ -40,6 +40,8 @@ pub struct MysqlHost {
     directory: PathBuf,
     kind: Kind,
     port: u16,
+    /// Whether the agent may ignore permissions, as root does.
+    is_privileged: bool,
     agent: Option<Program>,
 }
 
@@ -87,6 +89,7 @@ impl MysqlHost {
             directory,
             kind: server.kind.clone(),
             port: ports::free(),
+            is_privileged: true,
             agent: None,
         };
         let program = command.get_program();
@@ -177,7 +180,9 @@ impl MysqlHost {
 
     pub fn start_agent(&mut self) {
         self.stop_agent();
-        let mut agent = Command::new(tested());
+        let mut agent = Command::new("setpriv");
+        agent.args((!self.is_privileged).then_some("--bounding-set=-dac_override"));
+        agent.arg(tested());
         agent
             .stdin(Stdio::null())
             .current_dir(&self.directory)
@@ -195,6 +200,14 @@ impl MysqlHost {
             ([127, 0, 0, 1], self.port).into(),
             &self.path("agent.log"),
         ));
+    }
+
+    /// Restarts the agent without the permission to rename the data directory, as in /var/lib.
+    pub fn forbid_renaming(&mut self, server: &Server) {
+        let parent = server.data().parent().unwrap();
+        fs::set_permissions(parent, fs::Permissions::from_mode(0o555)).unwrap();
+        self.is_privileged = false;
+        self.start_agent();
     }
 
     pub fn stop_agent(&mut self) {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use pointsman_test_support::times;
@@ -424,6 +425,55 @@ fn lost_writer(kind: Kind) {
     assert_eq!(ams.sql(NOTES), "first");
 }
 
+fn fixed_directory(kind: Kind) {
+    let mut pair = start(kind, "", &rejoin_stage("lost_commits: save"));
+    pair.fail_with_loss();
+    pair.return_fenced(0);
+    let Pair {
+        world,
+        hosts: [host, _],
+        servers: [fra, ams],
+    } = &mut pair;
+    let data = fra.data().to_owned();
+    let inode = data.metadata().unwrap().ino();
+    fs::create_dir(data.join(".ssh")).unwrap();
+    host.forbid_renaming(fra);
+
+    world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
+    until("the rejoin to end", PATIENCE * 2, || {
+        world.execution()["ended"].is_string()
+    });
+    assert_eq!(output(&world.execution(), "method"), "copy");
+    assert_follows(fra, ams);
+    assert_eq!(data.metadata().unwrap().ino(), inode);
+    assert!(data.join(".ssh").exists());
+
+    // This is what a kill leaves just after the tablespace was blocked.
+    host.run("stop");
+    host.stop_agent();
+    let journal = host.path("work/exchange");
+    fs::create_dir_all(journal.join("old")).unwrap();
+    fs::rename(data.join("ibdata1"), journal.join("old/ibdata1")).unwrap();
+    fs::create_dir(data.join("ibdata1")).unwrap();
+    let plan = r#"{"phase": "blocking", "execution": "rejoin-1", "note": {"inventory": []},
+        "gates": ["ibdata1"], "arriving": []}"#;
+    fs::write(journal.join("plan.json"), plan).unwrap();
+
+    host.run("start");
+    let process = fs::read_to_string(host.path("pid")).unwrap();
+    until("the server to refuse its start", PATIENCE, || {
+        !Path::new(&format!("/proc/{}/cwd", process.trim())).exists()
+    });
+
+    host.start_agent();
+    until("the exchange to be undone", PATIENCE, || !journal.exists());
+    host.run("start");
+    fra.until_up();
+    fra.sql("START REPLICA");
+    assert_follows(fra, ams);
+    assert_eq!(pair.saved_losses(), "3");
+}
+
 fn killed_agent(kind: Kind) {
     let mut pair = start(kind, "", &rejoin_stage("lost_commits: save"));
     pair.fail_with_loss();
@@ -709,4 +759,5 @@ with_both! {
     #[ignore = "long"]
     a_server_cannot_be_promoted_during_a_copy_and_keeps_its_data_if_the_writer_dies: lost_writer,
     an_agent_that_is_killed_leaves_no_writer_and_loses_no_commit: killed_agent,
+    a_data_directory_that_cannot_be_renamed_gets_new_contents: fixed_directory,
 }

@@ -149,6 +149,10 @@ pub(super) async fn tidy(host: &DatabaseHost) {
                 .await
         }
         HostProduct::Mysql(_) => {
+            if let Err(error) = mysql::rejoin::settle_exchange(Directory::of(host)).await {
+                pointsman_log::warn!(%error, "an exchange of the data is still unfinished");
+            }
+
             Directory::<Mysql>::of(host)
                 .blocking(|own| own.tidy(&DiskSpace::default()))
                 .await

@@ -2,7 +2,8 @@
 //!
 //! New data is prepared in a scratch directory, which no later attempt reuses. A complete copy is
 //! then exchanged with the data directory atomically, so that directory always holds either the old
-//! data or the new. PostgreSQL's rejoin can also change it in place, with a journal.
+//! data or the new. PostgreSQL's rejoin can also change it in place, with a journal. So can
+//! MySQL's, for a directory that the agent may not rename.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
@@ -33,6 +34,8 @@ pub(in crate::database) trait Layout: Copy + Send + 'static {
     /// Whether a subdirectory whose name ends with `log` holds the server's log, and not a
     /// database.
     const HAS_LOG_DIRECTORY: bool;
+    /// Whether a rejoin can replace the contents of a data directory that it may not rename.
+    const MAY_STAY_IN_PLACE: bool;
 
     /// Whether a server runs on this data, or may do so.
     fn is_in_use(data: &Path) -> bool;
@@ -135,7 +138,12 @@ impl<'a, L: Layout> Directory<'a, L> {
             return refuse(self.work, "is not on the file system of the data directory");
         }
 
-        for path in [self.work, parent] {
+        let changed = if L::MAY_STAY_IN_PLACE {
+            self.data
+        } else {
+            parent
+        };
+        for path in [self.work, changed] {
             at(
                 path,
                 rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from),
@@ -143,6 +151,12 @@ impl<'a, L: Layout> Directory<'a, L> {
         }
 
         Ok(())
+    }
+
+    /// Whether the agent may rename the data directory, as [`Self::install`] does.
+    pub fn is_renamable(self) -> bool {
+        let parent = self.data.parent().unwrap_or(self.data);
+        rustix::fs::access(parent, rustix::fs::Access::WRITE_OK).is_ok()
     }
 
     /// Whether a server runs on the data.
@@ -330,7 +344,7 @@ pub(in crate::database) fn readable(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn started() -> io::Result<()> {
+pub(in crate::database) fn started() -> io::Result<()> {
     Err(io::Error::other("the server was started meanwhile"))
 }
 

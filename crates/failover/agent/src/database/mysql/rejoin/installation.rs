@@ -65,6 +65,7 @@ impl Layout for Mysql {
     const PRODUCT: &'static str = "MySQL or MariaDB";
     const MARKER: &'static str = "mysql";
     const HAS_LOG_DIRECTORY: bool = false;
+    const MAY_STAY_IN_PLACE: bool = true;
 
     /// The server's PID file can be anywhere, but the server always works in its data directory.
     fn is_in_use(data: &Path) -> bool {
@@ -203,6 +204,13 @@ impl Variables {
     /// The settings that the server needs to open its data.
     pub fn format(&self) -> [(&'static str, &str); 3] {
         FORMAT.map(|name| (name, self.get(name)))
+    }
+
+    /// The name of the first file of InnoDB's system tablespace.
+    pub fn system_tablespace(&self) -> String {
+        let first = self.get("innodb_data_file_path").split(':').next();
+        let name = Path::new(first.unwrap_or_default()).file_name();
+        name.unwrap_or_default().to_string_lossy().into_owned()
     }
 
     /// The first setting that puts files anywhere but directly into the data directory.

@@ -3,10 +3,12 @@
 mod attempt;
 mod backup;
 mod clone;
+mod contents;
 pub(in crate::database) mod installation;
 mod replace;
 mod source;
 
+use std::io;
 use std::path::PathBuf;
 
 use pointsman_config::{CopyMethod, HostProduct};
@@ -29,6 +31,9 @@ pub(crate) async fn perform(
 ) -> Outcome {
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
+        settle_exchange(Directory::of(&host))
+            .await
+            .map_err(host::failed)?;
         if let Some(why) = blockers(&host).into_iter().next() {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
@@ -115,6 +120,20 @@ pub(crate) async fn ready(
     found
 }
 
+/// Completes or undoes an interrupted exchange of the data, which keeps the server from starting.
+pub(in crate::database) async fn settle_exchange(directory: Directory<'_>) -> io::Result<()> {
+    if !contents::is_unfinished(directory.work) {
+        return Ok(());
+    }
+
+    let settled = directory.blocking(|own| match host::directory::lock(own.work)? {
+        Some(_alone) => contents::settle(own),
+        // An attempt is at work.
+        None => Ok(()),
+    });
+    settled.await?
+}
+
 fn local_server(agents: &Agents, op: &DatabaseOp) -> CallResult<(Host, ServerId)> {
     host::local_server(agents, op, |product| match product {
         HostProduct::Mysql(own) => Some(own.clone()),
@@ -124,6 +143,13 @@ fn local_server(agents: &Agents, op: &DatabaseOp) -> CallResult<(Host, ServerId)
 
 /// The faults of the agent's file that would stop a rejoin halfway.
 fn blockers(host: &Host) -> Vec<String> {
+    if contents::is_unfinished(&host.work) {
+        return vec![format!(
+            "the data in {} is being exchanged for a copy; if that lasts, see the agent's log",
+            host.data.display()
+        )];
+    }
+
     let mut programs = vec![("program", host.product.program.clone())];
     if let CopyMethod::Backup { command, tools } = &host.product.copy {
         programs.extend(

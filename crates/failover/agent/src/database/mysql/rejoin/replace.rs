@@ -1,7 +1,7 @@
 //! Replaces the server's data with a copy of the writer's.
 //!
 //! The server keeps running on its old data, detached and locked, until the copy is complete. It is
-//! stopped only for the exchange of the two directories.
+//! stopped only for the exchange of the two directories, or of their contents.
 
 use std::path::Path;
 use std::pin::pin;
@@ -21,7 +21,7 @@ use super::super::node::{Node, log_in};
 use super::super::{follow, settings};
 use super::attempt::{Attempt, is_detached};
 use super::installation::{self, Variables};
-use super::{backup, clone, source};
+use super::{backup, clone, contents, source};
 use crate::database::host::progress::{SILENT_MAX, while_writing};
 use crate::database::host::{self, command, failed};
 use crate::database::rejoin::history;
@@ -95,6 +95,10 @@ impl Attempt<'_> {
                 "{name} could not start on a copy, because `{setting}` names a subdirectory of its \
                  data directory: choose another place"
             ));
+        }
+
+        if !self.directory().is_renamable() {
+            contents::ensure_movable(&self.host.data).map_err(failed)?;
         }
 
         let tables = installation::non_transactional_tables(&self.host.data);
@@ -218,6 +222,7 @@ impl Attempt<'_> {
         let directory = self.directory();
         let name = self.name(self.id);
         let basis = self.basis(writer);
+        let tablespace = self.variables(self.id).await?.system_tablespace();
         let new = directory.scratch();
         let stopping = async {
             self.copy(&basis, &new).await?;
@@ -238,16 +243,18 @@ impl Attempt<'_> {
                     .filter(|tables| !tables.is_empty())
                     .map(Unique::NonTransactionalTables),
             );
-            directory
-                .install(
-                    &new,
-                    self.terms.execution(),
-                    &CopyNote {
-                        inventory,
-                        ..CopyNote::default()
-                    },
-                )
-                .map_err(failed)?;
+            let note = CopyNote {
+                inventory,
+                ..CopyNote::default()
+            };
+
+            let execution = self.terms.execution();
+            let installed = if directory.is_renamable() {
+                directory.install(&new, execution, &note)
+            } else {
+                contents::replace(directory, &new, &tablespace, execution, &note)
+            };
+            installed.map_err(failed)?;
             directory
                 .note_rebuilt(self.terms.execution(), self.task.op, (self.id, writer))
                 .map_err(failed)

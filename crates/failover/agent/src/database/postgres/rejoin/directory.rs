@@ -30,6 +30,7 @@ impl Layout for Postgres {
     const PRODUCT: &'static str = "PostgreSQL";
     const MARKER: &'static str = "PG_VERSION";
     const HAS_LOG_DIRECTORY: bool = true;
+    const MAY_STAY_IN_PLACE: bool = false;
 
     fn is_in_use(data: &Path) -> bool {
         is_in_use(data)
