@@ -133,7 +133,7 @@ if runs crashes galera logins; then
     need galera-arbitrator-4 garbd
     need rsync rsync
 fi
-if runs canary database_redis first_steps hints logins promotions redis_cluster redis_sentinel; then
+if runs canary database_redis first_steps hints install logins promotions redis_cluster redis_sentinel; then
     need redis-server redis-server
     need redis-sentinel redis-sentinel
 fi

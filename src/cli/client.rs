@@ -46,9 +46,7 @@ pub(super) fn socket(common: &Common) -> Result<PathBuf, Exit> {
 
 /// The exit for a command that needs the daemon, on a host that is not meant to run one.
 pub(super) fn no_site_here(common: &Common) -> Option<Exit> {
-    let asks_this_host =
-        !common.remote.is_used() && common.control.is_none() && common.config == Path::new(CONFIG);
-    if !asks_this_host || !host_role::runs_no_site(Path::new("/")) {
+    if !asks_this_host(common) || !host_role::runs_no_site(Path::new("/")) {
         return None;
     }
 
@@ -62,6 +60,11 @@ pub(super) fn no_site_here(common: &Common) -> Option<Exit> {
          site with `--server`"
             .to_owned(),
     ))
+}
+
+/// Whether the command is about the installation on this host.
+pub(super) fn asks_this_host(common: &Common) -> bool {
+    !common.remote.is_used() && common.control.is_none() && common.config == Path::new(CONFIG)
 }
 
 /// Fetches a view from the daemon.

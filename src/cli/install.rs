@@ -4,13 +4,15 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, IsTerminal as _, stderr};
 use std::path::Path;
 
+use pointsman_base::rounded_span;
 use pointsman_config::Config;
 use pointsman_decide::view::Status;
 use pointsman_diff::needs_restart;
 use pointsman_install::{
     InstallError, InstallOutcome, InstallReport, InstallRequest, Installer, LocalSite, RESUME_UNIT,
-    RunningSite, Terminal, list, property,
+    RunningSite, Terminal, WaitingSteps, list, property,
 };
+use pointsman_io::Clock;
 use pointsman_sys::ConfigFile;
 
 use super::args::{CONFIG, Common, Consent, InstallArguments, Output};
@@ -86,6 +88,26 @@ pub(super) fn ensure_no_second_site(common: &Common, config: &Config) -> Done {
                 .to_owned(),
         )),
     }
+}
+
+/// The steps that this host's installation has not completed, if the command is about this host.
+pub(super) fn waiting_steps(common: &Common) -> Option<WaitingSteps> {
+    if client::asks_this_host(common) {
+        WaitingSteps::read()
+    } else {
+        None
+    }
+}
+
+pub(super) fn describe_waiting(steps: &WaitingSteps) -> String {
+    let age = Clock.now().wall.duration_since(steps.since);
+    let mut reasons = steps.reasons.clone();
+    reasons.extend(steps.has_failed.then(|| "a step has failed".to_owned()));
+    format!(
+        "the installation of this host has been incomplete for {}: {}",
+        rounded_span(age.try_into().unwrap_or_default()),
+        reasons.join("; ")
+    )
 }
 
 struct Operator {

@@ -2,6 +2,7 @@
 
 use pointsman_decide::Knowledge;
 use pointsman_decide::view::Status;
+use pointsman_install::WaitingSteps;
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::args::{Common, Output};
@@ -12,7 +13,7 @@ use super::status_problems::Length;
 use super::status_tables::{overview, shared_store, tables, widespread_problems};
 use super::text::{Paint, paint, print, print_json};
 use super::workflow::{HEADLINES_MAX, under_way};
-use super::{client, status_problems, text};
+use super::{client, install, status_problems, text};
 
 pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     let status: Status = client::get(common, "/v1/status", &[])?;
@@ -22,7 +23,13 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
         Output::Json => print_json(&listed),
         Output::Text => print(&pasted(
             common,
-            &show_status(&status, &listed, &work(common)?, filter),
+            &show_status(
+                &status,
+                &listed,
+                &work(common)?,
+                install::waiting_steps(common),
+                filter,
+            ),
         )),
     }
 
@@ -52,6 +59,7 @@ fn show_status(
     status: &Status,
     listed: &Status,
     (executions, obligations): &Work,
+    waiting: Option<WaitingSteps>,
     filter: &Filter,
 ) -> String {
     let colour = text::colour(false);
@@ -83,7 +91,14 @@ fn show_status(
     } else {
         Length::Usual
     };
-    let problems = status_problems::summary(status, executions, obligations, length);
+    let mut problems = status_problems::summary(status, executions, obligations, length);
+    if let Some(steps) = waiting {
+        problems += &paint(
+            &format!("{}\n", install::describe_waiting(&steps)),
+            Paint::Warn,
+            colour,
+        );
+    }
 
     // An incident has said what its executions mean for clients.
     let is_told = |view: &ExecutionView| {

@@ -41,7 +41,7 @@ class Mariadb(System):
         # The unit waits 5 s before it restarts a crashed server.
         restart_allowance=10,
     )
-    # A rejoin needs the data in a subdirectory, which it can rename.
+    # A rejoin can rename this directory.
     data = f"{HOME}/data"
 
     def start(self) -> None:

@@ -660,9 +660,6 @@ SCENARIOS = [
         WRITER_IS_SILENT,
         health=(Health.WEB,),
         system=DefaultMariadb,
-        known=(
-            KnownFailure("`install` fails, because the agent cannot write beside /var/lib/mysql", {Flag.NOT_INSTALLED}),
-        ),
     ),
     lived_in(Scenario("no-fault", faults.nothing, (Outcome.STAY, None))),
     lived_in(SWITCHOVER, hands_over=True),

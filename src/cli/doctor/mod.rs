@@ -25,7 +25,7 @@ use self::installation::Installation;
 use super::args::{Common, DoctorArguments, Output};
 use super::exit::{Done, Exit};
 use super::text::{print, print_json};
-use super::{client, runtime};
+use super::{client, install, runtime};
 
 /// How long to wait for a new readiness test during an incident. A test waits for every server and
 /// agent that is lost, which takes half a minute and repeats what the incident says.
@@ -37,6 +37,17 @@ type Examiner = fn(&Common, &Installation, &Runtime, &mut Examination);
 pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
     let runtime = runtime::new()?;
     let mut report = Examination::skipping(arguments.skip.clone());
+    if let Some(steps) = install::waiting_steps(common) {
+        let finding =
+            daemon::installation_waits(&install::describe_waiting(&steps), steps.has_failed);
+        report.examine(Area::Daemon, || vec![finding]);
+
+        // A database host has nothing else to examine.
+        if client::no_site_here(common).is_some() {
+            return conclude(common, arguments, &report);
+        }
+    }
+
     let installation = Installation::load(common, &mut report)?;
     if !common.remote.is_used() {
         let account = match &arguments.user {
@@ -68,9 +79,14 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
         site: (config.sites.len() > 1).then(|| config.site.name.clone()),
         ..common.clone()
     };
+    conclude(common, arguments, &report)
+}
+
+/// Prints the findings, and chooses the exit code.
+fn conclude(common: &Common, arguments: &DoctorArguments, report: &Examination) -> Done {
     match common.output {
-        Output::Json => print_json(&show::json(common, &report)),
-        Output::Text => print(&show::text(common, &report)),
+        Output::Json => print_json(&show::json(common, report)),
+        Output::Text => print(&show::text(common, report)),
     }
     if report.count(Urgency::Error) > 0 || report.count(arguments.fail_on) > 0 {
         return Err(Exit::No(String::new()));

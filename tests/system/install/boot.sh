@@ -42,8 +42,13 @@ mount -t proc proc proc
 mount --bind -o ro proc/sys proc/sys
 mount -t sysfs -o ro sysfs sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
-touch usr/bin/pointsman
-mount --bind -o ro "$program" usr/bin/pointsman
+# Root runs no program that another user can change.
+if [ -n "$(find "$program" -user root ! -perm /022)" ]; then
+    touch usr/bin/pointsman
+    mount --bind -o ro "$program" usr/bin/pointsman
+else
+    install "$program" usr/bin/pointsman
+fi
 
 # Only root can use systemctl without the system bus. The package with its usual settings would enable it too.
 cat >etc/test-bus.conf <<END

@@ -2,10 +2,13 @@
 //! installations of several hosts.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod conditions;
 mod links;
 mod machine;
 mod moved_server;
 mod passwords;
+mod programs;
+mod servers;
 mod site_name;
 
 use self::machine::Machine;
@@ -29,6 +32,37 @@ fn with_postgres() -> Machine {
     machine
 }
 
+/// A machine on which MariaDB runs as its package sets it up, and `init` has written its files.
+fn with_mariadb() -> Machine {
+    let machine = Machine::boot();
+    machine.succeed(
+        "chown mysql /var/lib/mysql
+         printf '[mysqld]\\ninnodb_log_file_size = 8M\\n' >/etc/mysql/conf.d/small.cnf
+         mariadb-install-db --user=mysql --skip-test-db
+         printf '%s\\n' '[Service]' Type=notify User=mysql RuntimeDirectory=mysqld \
+           'ExecStart=/usr/sbin/mariadbd --bind-address=*' >/run/systemd/system/db.service
+         systemctl start db",
+    );
+    init(&machine, "mariadb", 3306);
+    machine
+}
+
+/// `install` must refuse the bundle with a message that has `reason`, and leave all files alone.
+#[track_caller]
+fn assert_refused(machine: &Machine, reason: &str) {
+    let files = "find /etc /var/lib/pointsman* -printf '%p %u %T@\\n' 2>&1 | sort";
+    let before = machine.succeed(files);
+
+    let output = machine.run(&format!(
+        "pointsman install --yes {OPERATOR}/hosts/fra1.tar"
+    ));
+    assert!(
+        output.err.contains(reason) && output.err.contains("Nothing was changed"),
+        "{output}"
+    );
+    assert!(machine.succeed(files) == before, "{output}");
+}
+
 fn postgres_version() -> &'static str {
     crate::common::postgres_programs()
         .split('/')
@@ -40,7 +74,7 @@ fn postgres_version() -> &'static str {
 fn init(machine: &Machine, system: &str, port: u16) {
     machine.succeed(&format!(
         "store=http://192.0.2.1:2379
-         systemd-run etcd --data-dir /run/store --listen-client-urls $store \
+         systemd-run --unit=store etcd --data-dir /run/store --listen-client-urls $store \
            --advertise-client-urls $store
          mkdir {OPERATOR}
          cd {OPERATOR}

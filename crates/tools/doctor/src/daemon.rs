@@ -21,6 +21,23 @@ pub fn unreachable(why: &str) -> Diagnosis {
     )
 }
 
+/// The finding for a host whose installation is not complete, in the words of `description`.
+pub fn installation_waits(description: &str, has_failed: bool) -> Diagnosis {
+    let (severity, fix) = if has_failed {
+        (
+            Error,
+            "`journalctl -u pointsman-install` shows the error; fix it, and run `pointsman install`",
+        )
+    } else {
+        (
+            Warning,
+            "install the hosts that it waits for, or open their ports; it then continues \
+             automatically",
+        )
+    };
+    Diagnosis::new(severity, Kind::InstallationWaits, description, fix)
+}
+
 /// The problems that `status` shows, except for readiness.
 pub fn problems(
     config: &Config,

@@ -114,6 +114,7 @@ pub enum Kind {
     SecretExposed,
     CertificateExpires,
     DaemonUnreachable,
+    InstallationWaits,
     NotDelegated,
     NsDiffers,
     GlueMissing,

@@ -138,6 +138,10 @@ impl InstallError {
 
     /// Says that the error was found while planning.
     pub(crate) fn before_any_change(self) -> Self {
+        if matches!(self, Self::InvalidFile(_)) {
+            return self;
+        }
+
         let stop = if self.to_string().ends_with('.') {
             ""
         } else {

@@ -16,9 +16,11 @@
 //! | `/var/lib/pointsman-install` | the record, the last bundle, and the files that a bundle has replaced |
 //! | `/var/lib/pointsman-etcd` | renames the data of an earlier membership |
 //! | `/var/lib/pointsman-guard-NAME` | the order of `--force-primary` |
-//! | `/run/pointsman-install`, `/run/pointsman-install.lock` | the bundle's files while they are examined; a lock |
+//! | `/run/pointsman-install`, or `/var/lib/pointsman-install.staged` if it is large | the bundle's files while they are examined |
+//! | `/run/pointsman-install.lock`, `/run/pointsman-install.waiting` | a lock; the steps that wait |
 //! | `/run/pointsman-guard-NAME/withdrawn` | the mark of a guard that etcd does not know |
 //! | the directory of a Redis or Valkey configuration | gives it to the server's user, if it is root's and is named after the server |
+//! | the `work` directory of a MySQL or MariaDB agent, such as `/var/lib/mysql-pointsman` | creates it for the server's user, if that user cannot |
 //! | users | creates `pointsman` and `pointsman-etcd`, with `useradd` |
 //! | systemd | enables, starts, stops and disables Pointsman's units; `--force-primary` also starts the database |
 //!
@@ -72,6 +74,6 @@ pub use guard::{
 };
 pub use setup::{
     InstallOutcome, InstallReport, InstallRequest, Installer, LocalSite, RESUME_UNIT, RunningSite,
-    Terminal, list,
+    Terminal, WaitingSteps, list,
 };
 pub use systemd::{PACKAGED, property, systemctl};

@@ -84,3 +84,39 @@ fn is_protected(about: &Metadata) -> bool {
     let is_closed = about.is_symlink() || is_sticky || about.mode() & WRITABLE_BY_OTHERS == 0;
     about.uid() == 0 && is_closed
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{lchown, symlink};
+
+    use super::*;
+    use crate::disk;
+    use crate::error::InstallError;
+
+    #[test]
+    fn root_writes_through_its_own_links_and_through_no_others() {
+        let name = format!("pointsman-links-{}", std::process::id());
+        let top = std::env::temp_dir().canonicalize().unwrap().join(name);
+        let [real, link] = ["real", "link"].map(|it| top.join(it));
+        disk::create_directory(&real, disk::PRIVATE_DIRECTORY).unwrap();
+        symlink("real", &link).unwrap();
+
+        disk::write_public(&link.join("first"), "").unwrap();
+        assert!(real.join("first").exists());
+
+        // For any other user, the link is foreign already.
+        let is_root = lchown(&link, Some(1), None).is_ok();
+        let route = Route::along(&link.join("second")).unwrap();
+        assert_eq!(route.real, real.join("second"));
+        assert_eq!(route.foreign_link.as_ref(), Some(&link));
+
+        if is_root {
+            let written = disk::write_public(&link.join("second"), "");
+            let removed = disk::remove_file(&link.join("first"));
+            for refused in [written, removed] {
+                assert!(matches!(refused, Err(InstallError::ForeignLink { .. })));
+            }
+        }
+        disk::remove_tree(&top).unwrap();
+    }
+}

@@ -89,6 +89,16 @@ pub(super) fn corrected(
         .ok_or_else(|| by_hand("its layout cannot be edited automatically"))
 }
 
+/// The directory `work` of a description, once it has followed the server.
+pub(super) fn corrected_work(described: &DatabaseHost, server: ServerProcess) -> PathBuf {
+    let mut all = corrections(described, server, None).into_iter();
+    let moved = all.find_map(|it| match it {
+        Correction::Work(path) => Some(path),
+        Correction::Product(..) | Correction::Units(..) => None,
+    });
+    moved.unwrap_or_else(|| described.work.clone())
+}
+
 fn corrections(
     described: &DatabaseHost,
     server: ServerProcess,

@@ -2,7 +2,7 @@
 //! running.
 
 use std::fs::File;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use pointsman_base::{SecretRef, no_such};
 use pointsman_config::{Config, DatabaseHost, HostPort, Reached};
-use pointsman_io::read_secret_now;
 use pointsman_sys as sys;
 
 use super::description;
-use super::local_server::{ConfiguredServer, LocalServer, has_other_port};
+use super::local_server::{ConfiguredServer, LocalServer, default_work, has_other_port};
 use super::restarts::{ServerRestarts, systemctl_keys};
+use super::work::Creator;
 use super::writable::{read_write_paths, unit_stem};
-use crate::disk::{self, FileAccess, PRIVATE_DIRECTORY, write_public};
+use crate::disk::{self, FileAccess, write_public};
 use crate::error::{FileOperation, InstallError, Result, failure, refusal};
+use crate::password::read_password;
 use crate::programs::own_program;
 use crate::systemd::{DIRECTORY, property, quoted, systemctl};
 
@@ -60,6 +61,8 @@ pub fn install_agent(
     tell: &dyn Fn(&str),
 ) -> Result<String> {
     let installer = Installer::new(config, directory, given)?;
+    installer.examine(&installer.directory)?;
+    installer.ensure_readable_credentials()?;
     installer.write_files(tell)?;
 
     let (host, _) = sys::load_database_host(&installer.description())?;
@@ -69,6 +72,25 @@ pub fn install_agent(
     } else {
         installer.start_service(&host)
     }
+}
+
+/// Refuses a host on which [`install_agent`] would fail, and changes nothing. The configuration is
+/// still in `staged`, and will be in `directory`. Returns what the operator should know.
+pub(crate) fn examine_agent(
+    config: &Config,
+    directory: &Path,
+    staged: &Path,
+    given: &AgentRequest,
+) -> Result<Option<String>> {
+    let installer = Installer::new(config, directory.to_owned(), given)?;
+    installer.examine(staged)?;
+
+    let data = &installer.server.data;
+    let device = |path: &Path| path.metadata().map(|it| it.dev()).ok();
+    let is_mount_point = data.parent().is_some_and(|it| device(it) != device(data));
+    Ok(is_mount_point.then(|| format!(
+            "{} is a mount point, so a rejoin has no place for a copy on that volume. Move the data \
+             into a subdirectory, and repeat this command.", data.display())))
 }
 
 struct Installer<'a> {
@@ -116,16 +138,6 @@ impl<'a> Installer<'a> {
             ]);
         }
 
-        for (what, path) in &credentials {
-            server.account.run(|| File::open(path)).flatten().map_err(|why| {
-                let user = server.account.user();
-                let path = path.display();
-                refusal!("{user} cannot read the agent's {what} {path}: {why}. Copy it from a site, and \
-                     give that user access"
-                )
-            })?;
-        }
-
         Ok(Self {
             given,
             directory,
@@ -135,6 +147,100 @@ impl<'a> Installer<'a> {
         })
     }
 
+    /// Tests the conditions of all steps, so that none fails halfway. `secrets` is the directory
+    /// that has the password now.
+    fn examine(&self, secrets: &Path) -> Result<()> {
+        let server = &self.server;
+        if server.configured.postgres.is_some() {
+            self.password(secrets)?;
+        }
+
+        let described = self.existing_description()?;
+        let work = match &described {
+            Some(described) => description::corrected_work(described, server.process),
+            None => default_work(&server.data),
+        };
+        Creator::choose(server, &work)?;
+        if self.given.no_service {
+            return Ok(());
+        }
+
+        if let Some(unit) = &server.unit {
+            let start = described.as_ref().map(|it| it.start.as_slice());
+            ServerRestarts::of_agent(&self.given.name).examine(&property(unit, "Id")?, start)?;
+        }
+        self.ensure_free_port()
+    }
+
+    /// The description, if there is one. It must be about this server, or able to follow it.
+    fn existing_description(&self) -> Result<Option<DatabaseHost>> {
+        let path = self.description();
+        if !path.exists() {
+            return Ok(None);
+        }
+
+        let (described, _) = sys::load_database_host(&path)?;
+        if described.server != *self.server.configured.address {
+            return Err(self.describes_other_server());
+        }
+
+        let unit = self.server.unit.as_deref();
+        description::corrected(&path, &described, self.server.process, unit)?;
+        Ok(Some(described))
+    }
+
+    fn describes_other_server(&self) -> InstallError {
+        refusal!(
+            "{} does not describe {} in {}: correct or delete that file, and repeat this command",
+            self.description().display(),
+            self.server.configured.address,
+            self.server.data.display()
+        )
+    }
+
+    fn ensure_free_port(&self) -> Result<()> {
+        let unit = format!("{}.service", unit_stem(&self.given.name));
+        let is_taken = TcpListener::bind(self.listen)
+            .is_err_and(|why| why.kind() == std::io::ErrorKind::AddrInUse);
+
+        // An agent that has been renamed has the port until `install` removes it.
+        let agents = systemctl(&[
+            "list-units",
+            "--plain",
+            "--no-legend",
+            "--state=running",
+            "pointsman-agent-*.service",
+        ])?;
+        if is_taken && agents.is_empty() {
+            return Err(refusal!(
+                "another program uses the port of {}, which {unit} needs: stop it, or choose another \
+                 port in the agent's `url`",
+                self.listen
+            ));
+        }
+        Ok(())
+    }
+
+    fn ensure_readable_credentials(&self) -> Result<()> {
+        let account = &self.server.account;
+        for (what, path) in &self.credentials {
+            account.run(|| File::open(path)).flatten().map_err(|why| {
+                refusal!(
+                    "{} cannot read the agent's {what} {}: {why}. Copy it from a site, and give \
+                     that user access",
+                    account.user(),
+                    path.display()
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    fn password(&self, directory: &Path) -> Result<String> {
+        let file = SecretRef::File(directory.join(&self.given.password_file));
+        read_password(&file).map_err(|why| why.during("`--password-file`"))
+    }
+
     fn description(&self) -> PathBuf {
         description::path_of(&self.directory, &self.given.name)
     }
@@ -142,7 +248,7 @@ impl<'a> Installer<'a> {
     fn write_files(&self, tell: &dyn Fn(&str)) -> Result<()> {
         let mut password = self.directory.join(&self.given.password_file);
         if self.server.configured.postgres.is_some() {
-            password = self.write_passfile(password)?;
+            password = self.write_passfile()?;
         }
 
         let path = self.description();
@@ -159,8 +265,8 @@ impl<'a> Installer<'a> {
         write_public(&path, &(server + &restarts))
     }
 
-    /// Follows a server that was upgraded, moved or restored. A file that is invalid, or is about
-    /// another server, is reported later.
+    /// Follows a server that was upgraded, moved or restored. A file that still has another data
+    /// directory is reported later.
     fn update_description(&self, path: &Path, tell: &dyn Fn(&str)) -> Result<()> {
         let LocalServer {
             configured,
@@ -168,11 +274,9 @@ impl<'a> Installer<'a> {
             unit,
             ..
         } = &self.server;
-        let Ok((described, _)) = sys::load_database_host(path) else {
-            return Ok(());
-        };
+        let (described, _) = sys::load_database_host(path)?;
         let is_chosen = self.given.data.is_some() || !has_other_port(*process, configured.address);
-        if described.server != *configured.address || !is_chosen {
+        if !is_chosen {
             return Ok(());
         }
 
@@ -198,11 +302,10 @@ impl<'a> Installer<'a> {
         disk::write(path, access, text.as_bytes())
     }
 
-    fn write_passfile(&self, password: PathBuf) -> Result<PathBuf> {
-        let password = read_secret_now(&SecretRef::File(password))
-            .map_err(|why| InstallError::from(why).during("`--password-file`"))?;
-        let [user, password] = [&self.given.login, password.reveal()]
-            .map(|it| it.replace('\\', r"\\").replace(':', r"\:"));
+    fn write_passfile(&self) -> Result<PathBuf> {
+        let password = self.password(&self.directory)?;
+        let [user, password] =
+            [&self.given.login, &password].map(|it| it.replace('\\', r"\\").replace(':', r"\:"));
 
         let account = &self.server.account;
         let access = FileAccess {
@@ -221,28 +324,11 @@ impl<'a> Installer<'a> {
         Ok(path)
     }
 
-    /// The server's user creates it, because root must not follow that user's links.
     fn create_work_directory(&self, host: &DatabaseHost) -> Result<()> {
-        let LocalServer {
-            account,
-            data,
-            configured,
-            ..
-        } = &self.server;
-        if host.data.canonicalize().ok().as_ref() != Some(data)
-            || host.server != *configured.address
-        {
-            return Err(refusal!(
-                "{} does not describe {} in {}: correct or delete that file, and repeat this \
-                 command",
-                self.description().display(),
-                configured.address,
-                data.display()
-            ));
+        if host.data.canonicalize().ok().as_ref() != Some(&self.server.data) {
+            return Err(self.describes_other_server());
         }
-
-        account.act(|| disk::create_directory(&host.work, PRIVATE_DIRECTORY)).map_err(|why| why.followed_by("A rejoin renames the data directory, so move the data to a directory whose parent \
-                 that user can write"))
+        Creator::choose(&self.server, &host.work)?.create(&self.server, &host.work)
     }
 
     /// The command line without `--state`.

@@ -93,6 +93,21 @@ impl ServerRestarts {
         start.contains(&self.socket()) && !text.split_whitespace().any(|word| word == unit)
     }
 
+    /// Refuses a unit for which [`Self::allow`] would fail. `start` is the command in an existing
+    /// description.
+    pub(super) fn examine(&self, unit: &str, start: Option<&[String]>) -> Result<()> {
+        // The test starts the unit, which changes nothing only if it is active.
+        if property(unit, "ActiveState")? != "active" {
+            return Err(refusal!(
+                "{unit} is not active: start it, or correct `--unit`"
+            ));
+        }
+        if start.is_none_or(|it| it.contains(&self.socket())) {
+            ensure_plain_unit(unit)?;
+        }
+        Ok(())
+    }
+
     /// Allows the command `start` of the agent's description, and tests that, which readiness
     /// cannot. Returns the unit that the agent then needs.
     pub(super) fn allow(
@@ -101,13 +116,6 @@ impl ServerRestarts {
         unit: &str,
         start: &[String],
     ) -> Result<Option<String>> {
-        // The test starts the unit, which changes nothing only if it is active.
-        if property(unit, "ActiveState")? != "active" {
-            return Err(refusal!(
-                "{unit} is not active: start it, or correct `--unit`"
-            ));
-        }
-
         if start.contains(&self.socket()) {
             self.open_socket(account, unit)?;
             Ok(Some(self.socket_unit()))

@@ -11,9 +11,10 @@ use pointsman_base::show_span;
 use pointsman_io::Clock;
 
 use super::units::{GuardUnit, STOP_TIMEOUT};
+use crate::account::UserAccount;
 use crate::disk::{self, write_public};
 use crate::error::{FileOperation, InstallError, Result, failure, refusal};
-use crate::programs::own_program;
+use crate::programs::{self, own_program};
 use crate::systemd::{DIRECTORY, ensure_plain_unit, is_main_process, property, systemctl, unit_of};
 
 /// How long a guard may take to vouch for its server, in addition to the sites' lease.
@@ -56,8 +57,12 @@ pub async fn install_guard(
     tell: &dyn Fn(&str),
 ) -> Result<String> {
     let own = GuardUnit::new(&guard.cluster, &guard.name);
-    let (server, user) = find_server(&guard.server, given.unit.as_deref())?;
-    check(guard, &own, &server).await?;
+    let data = match &guard.server {
+        GuardedServer::Postgres(data) => Some(data.as_path()),
+        GuardedServer::Mysql(..) => None,
+    };
+    let (server, user) = examine_guard(data, given.unit.as_deref())?;
+    check(guard, &own).await?;
     let command = command(guard, given, &server)?;
     let mut files = vec![
         (own.path(), own.service(&server, &user, &command)),
@@ -159,51 +164,37 @@ pub fn uninstall_guard(
     ))
 }
 
-/// The unit and the user of the running server.
-fn find_server(server: &GuardedServer, named: Option<&str>) -> Result<(String, String)> {
-    let named = named.map(|unit| property(unit, "Id")).transpose()?;
+/// Tests the conditions that depend only on this host, and changes nothing. Returns the unit and
+/// the user of the running server. `data` is PostgreSQL's data directory, and `None` for MySQL.
+pub(crate) fn examine_guard(data: Option<&Path>, unit: Option<&str>) -> Result<(String, String)> {
+    let (server, process) = find_server(data, unit)?;
+    ensure_plain_unit(&server)?;
+    ensure_unbound(&server)?;
 
-    let mut running = match server {
-        GuardedServer::Postgres(data) => {
-            Vec::from_iter(ServerProcess::of_postgres(data).map_err(InstallError::Refused)?)
-        }
-        GuardedServer::Mysql(..) => ServerProgram::Mysql.servers().collect(),
-    };
-    if running.is_empty() {
-        return Err(refusal!(
-            "the server is not running on this host: start it with `systemctl start`"
-        ));
-    }
+    let account = UserAccount::of_process(process.id());
+    let account = account.ok_or_else(|| failure!("the server has just stopped"))?;
+    ensure_system_bus(&account)?;
+    Ok((server, account.uid().to_string()))
+}
 
-    // A server that was started by hand may be in the unit of a login or of cron.
-    running.retain(|process| match unit_of(process) {
-        Some(unit) if named.is_none() => is_main_process(&unit, process),
-        unit => unit.is_some() && unit == named,
-    });
-    let found = only(running.iter()).and_then(|process| unit_of(process).zip(process.user()));
-    found.ok_or_else(|| match named {
-        Some(unit) => {
-            refusal!("the server does not run in {unit}: stop it, and run `systemctl start {unit}`")
-        }
-        None => {
-            refusal!(
-                "cannot tell which unit runs the server: start the server with `systemctl start`, \
-                 or add `--unit`"
-            )
-        }
+/// Root has a private socket to systemd, and every other user needs D-Bus.
+fn ensure_system_bus(account: &UserAccount) -> Result<()> {
+    let mut systemctl = programs::command_as(account, &programs::find("systemctl")?)?;
+    systemctl.env_clear().args(["show", "--property=Version"]);
+
+    let asked = programs::output_of(&mut systemctl, "");
+    asked.map(drop).map_err(|why| {
+        refusal!(
+            "the guard needs D-Bus, because it asks systemd about the server as the user {}. \
+             Install the package `dbus`, and run `systemctl start dbus`. That user's `systemctl` \
+             says: {why}",
+            account.user()
+        )
     })
 }
 
-/// Finds errors that would otherwise show only in an outage.
-async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<()> {
-    ensure_plain_unit(server)?;
-    if guard.stops_within < STOP_TIMEOUT * 2 {
-        return Err(refusal!(
-            "systemd needs a `--stops-within` of {} at least",
-            show_span(STOP_TIMEOUT * 2)
-        ));
-    }
-
+/// Refuses a server that still has the guard of an earlier release.
+fn ensure_unbound(server: &str) -> Result<()> {
     for unit in property(server, "BindsTo")?.split_whitespace() {
         if property(unit, "ExecStart")?.contains(" guard ") {
             return Err(refusal!(
@@ -218,6 +209,53 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
                  4. Turn automation on again."
             ));
         }
+    }
+
+    Ok(())
+}
+
+/// The unit and the process of the running server.
+fn find_server(data: Option<&Path>, named: Option<&str>) -> Result<(String, ServerProcess)> {
+    let named = named.map(|unit| property(unit, "Id")).transpose()?;
+
+    let mut running = match data {
+        Some(data) => {
+            Vec::from_iter(ServerProcess::of_postgres(data).map_err(InstallError::Refused)?)
+        }
+        None => ServerProgram::Mysql.servers().collect(),
+    };
+    if running.is_empty() {
+        return Err(refusal!(
+            "the server is not running on this host: start it with `systemctl start`"
+        ));
+    }
+
+    // A server that was started by hand may be in the unit of a login or of cron.
+    running.retain(|process| match unit_of(process) {
+        Some(unit) if named.is_none() => is_main_process(&unit, process),
+        unit => unit.is_some() && unit == named,
+    });
+    let found = only(running.iter()).and_then(|process| unit_of(process).zip(Some(*process)));
+    found.ok_or_else(|| match named {
+        Some(unit) => {
+            refusal!("the server does not run in {unit}: stop it, and run `systemctl start {unit}`")
+        }
+        None => {
+            refusal!(
+                "cannot tell which unit runs the server: start the server with `systemctl start`, \
+                 or add `--unit`"
+            )
+        }
+    })
+}
+
+/// Finds errors that would otherwise show only in an outage.
+async fn check(guard: &GuardSettings, own: &GuardUnit) -> Result<()> {
+    if guard.stops_within < STOP_TIMEOUT * 2 {
+        return Err(refusal!(
+            "systemd needs a `--stops-within` of {} at least",
+            show_span(STOP_TIMEOUT * 2)
+        ));
     }
 
     let registration = guard

@@ -11,6 +11,7 @@ use pointsman_bundle::guard_identity;
 use pointsman_config::{Config, EtcdStore};
 
 pub use self::force::{InstalledGuard, force_primary};
+pub(crate) use self::install::examine_guard;
 pub use self::install::{GuardRequest, install_guard, only_data_directory, uninstall_guard};
 use self::units::GuardUnit;
 use crate::systemd::unit_of;

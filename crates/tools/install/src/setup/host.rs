@@ -1,7 +1,7 @@
 //! This host, together with the bundle that it gets.
 
 use std::cell::RefCell;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use pointsman_base::{ClusterId, SecretRef};
 use pointsman_bundle::{Bundle, HostPlan, Manifest, sha256};
@@ -13,14 +13,12 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::program::InstalledProgram;
 use super::record::InstallRecord;
-use crate::disk::{self, PRIVATE_DIRECTORY};
+use super::staging::Staging;
 use crate::error::{InstallError, Result, failure, refusal};
 use crate::programs::{self, output_of};
 
 pub(super) const FILES: &str = "/etc/pointsman";
 pub(super) const CONFIG: &str = "/etc/pointsman/pointsman.yaml";
-/// The bundle's files, while they are examined. The lock keeps other runs out.
-const STAGED: &str = "/run/pointsman-install";
 
 pub(super) struct Host {
     pub bundle: Bundle,
@@ -29,35 +27,17 @@ pub(super) struct Host {
     pub program: InstalledProgram,
     pub runtime: Runtime,
     record: RefCell<InstallRecord>,
-    _staged: Staged,
-}
-
-/// Removes the staged files, which include secrets.
-struct Staged;
-
-impl Drop for Staged {
-    fn drop(&mut self) {
-        let _ = disk::remove_tree(Path::new(STAGED));
-    }
+    pub staging: Staging,
 }
 
 impl Host {
     /// Validates the bundle's configuration with this program, and changes nothing.
-    pub fn new(bundle: Bundle, record: InstallRecord) -> Result<Self> {
-        let _ = disk::remove_tree(Path::new(STAGED));
-        let staged = Staged;
-        for (name, content) in &bundle.contents {
-            disk::write_private(&Path::new(STAGED).join(name), content)
-                .map_err(InstallError::unavailable)?;
-        }
-        for name in &bundle.manifest.directories {
-            disk::create_directory(&Path::new(STAGED).join(name), PRIVATE_DIRECTORY)
-                .map_err(InstallError::unavailable)?;
-        }
+    pub fn new(mut bundle: Bundle, record: InstallRecord) -> Result<Self> {
+        let staging = Staging::new(&bundle).map_err(InstallError::unavailable)?;
 
         let site = bundle.manifest.reads_as().unwrap_or_default();
         sys::name_site(site.to_owned());
-        let path = Path::new(STAGED).join(CONFIGURATION);
+        let path = staging.path(CONFIGURATION);
         let invalid = InstallError::UnusableBundle;
         if bundle.manifest.host.site.is_some() {
             ConfigFile::read(&path)?
@@ -65,16 +45,21 @@ impl Host {
                 .map_err(invalid)?;
         }
 
+        let (config, _) = sys::load_config(&path).map_err(invalid)?;
+        staging
+            .trim_passwords(&mut bundle, &config)
+            .map_err(InstallError::unavailable)?;
+
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime
             .map_err(|why| failure!("cannot start the async runtime: {why}").unavailable())?;
         Ok(Self {
-            config: sys::load_config(&path).map_err(invalid)?.0,
+            config,
             program: InstalledProgram::find()?,
             runtime,
             record: RefCell::new(record),
             bundle,
-            _staged: staged,
+            staging,
         })
     }
 
@@ -87,7 +72,7 @@ impl Host {
     }
 
     pub fn staged(&self, name: &str) -> PathBuf {
-        Path::new(STAGED).join(name)
+        self.staging.path(name)
     }
 
     /// A secret of the bundle, if it has that file.

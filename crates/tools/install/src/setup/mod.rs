@@ -25,10 +25,12 @@ mod server;
 mod services;
 mod site;
 mod source;
+mod staging;
 mod steps;
 mod surplus;
 mod system;
 mod verify;
+mod waiting;
 
 use std::path::{PathBuf, absolute};
 
@@ -38,6 +40,7 @@ use self::record::InstallRecord;
 pub use self::resume::RESUME_UNIT;
 pub use self::site::{LocalSite, RunningSite};
 use self::steps::Steps;
+pub use self::waiting::WaitingSteps;
 use crate::error::{InstallError, Result, refusal};
 use crate::systemd;
 
@@ -145,7 +148,7 @@ impl<'a> Installer<'a> {
         let mut report = plan.apply(name);
         let waits = !report.waiting.is_empty();
         if report.failure.is_none() || waits {
-            let scheduled = resume::schedule(&host, waits);
+            let scheduled = resume::schedule(&host, &report.waiting);
             report.failure = report.failure.or(scheduled.err());
         }
         if report.failure.is_none() {

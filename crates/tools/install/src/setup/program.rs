@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::plan::InstallPlan;
 use crate::disk::{self, FileAccess};
 use crate::error::{FileOperation, Result, refusal};
-use crate::programs::own_program;
+use crate::programs::{ensure_protected, own_program};
 use crate::systemd::property;
 
 pub(super) const USUAL_PROGRAM: &str = "/usr/bin/pointsman";
@@ -31,7 +31,10 @@ impl InstalledProgram {
     /// A service cannot run a program in a home directory or in /tmp, so that one is copied.
     pub fn find() -> Result<Self> {
         let own = own_program()?;
-        let is_local = Path::new(LOCAL_PROGRAM).exists() && !Path::new(USUAL_PROGRAM).exists();
+        let local = Path::new(LOCAL_PROGRAM);
+        let is_local = local.exists()
+            && !Path::new(USUAL_PROGRAM).exists()
+            && ensure_protected(&local.with_file_name("")).is_ok();
         let path = PathBuf::from(if is_local {
             LOCAL_PROGRAM
         } else {
@@ -47,9 +50,13 @@ impl InstalledProgram {
             ));
         }
 
+        // Root runs it, also later in the background. A file that was moved there still belongs to
+        // the user who has downloaded it, so root's own copy replaces it.
+        ensure_protected(&path.with_file_name(""))?;
+        let is_usable = is_same && ensure_protected(&path).is_ok();
         Ok(Self {
             path,
-            source: (!is_same).then_some(own),
+            source: (!is_usable).then_some(own),
         })
     }
 

@@ -17,6 +17,7 @@ use super::resume::RESUME_UNIT;
 use super::services::agent_unit;
 use super::site::{SITE_DROP_IN, SITE_UNIT, WRITTEN_UNIT};
 use super::system::{is_running, remove_unit};
+use super::waiting::WaitingSteps;
 use crate::agent::ServerRestarts;
 use crate::disk;
 use crate::error::{InstallError, Result, refusal};
@@ -34,7 +35,8 @@ pub(super) fn plan(host: &Host) -> Result<InstallPlan<'_>> {
     let mut plan = InstallPlan::default();
     if exists(RESUME_UNIT) {
         plan.add(format!("remove {RESUME_UNIT}"), || {
-            Ok(remove_unit(RESUME_UNIT, NO_FILES)?)
+            remove_unit(RESUME_UNIT, NO_FILES)?;
+            Ok(WaitingSteps::clear()?)
         });
     }
 

@@ -10,6 +10,7 @@ use super::record::{self, InstallRecord};
 use super::site::LocalSite;
 use super::steps::Steps;
 use super::system::{is_enabled, is_running, write_unit};
+use super::waiting::WaitingSteps;
 use super::{Terminal, source};
 use crate::error::Result;
 use crate::systemd::{quoted, systemctl};
@@ -17,14 +18,16 @@ use crate::systemd::{quoted, systemctl};
 /// The service that completes an installation.
 pub const RESUME_UNIT: &str = "pointsman-install.service";
 const RETRY_EVERY: Duration = Duration::from_secs(3);
+/// Each round unpacks the bundle, and a large one goes to the disk.
+const RETRY_LARGE_EVERY: Duration = Duration::from_secs(15);
 /// A step that fails may disturb the host each time, so it is repeated less often, and not for ever.
 const RETRY_FAILURE_AFTER: Duration = Duration::from_secs(20);
 const FAILURES_MAX: usize = 10;
 
 /// Starts the service if a step waits, and stops it otherwise. The caller has the lock, so the
 /// service is between two rounds.
-pub(super) fn schedule(host: &Host, is_needed: bool) -> Result<()> {
-    if is_needed {
+pub(super) fn schedule(host: &Host, waiting: &[String]) -> Result<()> {
+    if !waiting.is_empty() {
         let program = quoted(&host.program.path().to_string_lossy());
         write_unit(
             RESUME_UNIT,
@@ -35,7 +38,7 @@ pub(super) fn schedule(host: &Host, is_needed: bool) -> Result<()> {
     } else if is_enabled(RESUME_UNIT) || is_running(RESUME_UNIT) {
         systemctl(&["disable", "--now", RESUME_UNIT])?;
     }
-    Ok(())
+    WaitingSteps::publish(waiting, false)
 }
 
 pub(super) fn run(local: &dyn LocalSite, terminal: &dyn Terminal) -> Result<()> {
@@ -43,7 +46,12 @@ pub(super) fn run(local: &dyn LocalSite, terminal: &dyn Terminal) -> Result<()> 
     let mut failures = 0;
     loop {
         let lock = record::lock()?;
-        let report = round(local)?;
+        let Round { report, pause } =
+            round(local).inspect_err(|_| drop(WaitingSteps::publish(&[], true)))?;
+        if let Err(why) = WaitingSteps::publish(&report.waiting, report.failure.is_some()) {
+            terminal.complain(&why.to_string());
+        }
+
         if report.waiting.is_empty() && report.failure.is_none() {
             terminal.print("the installation of this host is complete\n");
             return systemctl(&["disable", RESUME_UNIT]).map(drop);
@@ -62,16 +70,29 @@ pub(super) fn run(local: &dyn LocalSite, terminal: &dyn Terminal) -> Result<()> 
             terminal.complain(&why.to_string());
             thread::sleep(RETRY_FAILURE_AFTER);
         }
-        thread::sleep(RETRY_EVERY);
+        thread::sleep(pause);
     }
 }
 
-fn round(local: &dyn LocalSite) -> Result<InstallReport> {
+struct Round {
+    report: InstallReport,
+    /// The time until the next round.
+    pause: Duration,
+}
+
+fn round(local: &dyn LocalSite) -> Result<Round> {
     let host = Host::new(source::read(None)?, InstallRecord::load()?)?;
     let applied =
         Steps::new(&host, local).and_then(|steps| Ok(steps.remaining()?.apply(&host.plan().name)));
-    Ok(applied.unwrap_or_else(|why| InstallReport {
+    let report = applied.unwrap_or_else(|why| InstallReport {
         failure: Some(why),
         ..InstallReport::default()
-    }))
+    });
+
+    let pause = if host.staging.is_on_disk() {
+        RETRY_LARGE_EVERY
+    } else {
+        RETRY_EVERY
+    };
+    Ok(Round { report, pause })
 }

@@ -2,7 +2,7 @@
 //! hand.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use pointsman_agent::ServerProcess;
 use pointsman_bundle::{GuardPart, ServerPart};
@@ -11,16 +11,19 @@ use pointsman_config::{
 };
 use pointsman_guard::keys_of_sites;
 use pointsman_io::etcd::Client;
-use pointsman_scaffold::{CONFIGURATION, REJOIN_PASSWORD};
+use pointsman_scaffold::{
+    AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, REJOIN_PASSWORD, REJOIN_USER,
+};
 
 use super::host::{FILES, Host};
 use super::network::is_open;
 use super::plan::{Applied, Halt, InstallPlan};
 use super::server::{kind_of, log_in, process_of};
+use super::staging::IN_MEMORY;
 use super::system::{is_enabled, is_running};
-use crate::agent::{has_other_port, manages_other_server};
+use crate::agent::{AgentRequest, examine_agent, has_other_port, manages_other_server};
 use crate::error::{InstallError, Result, refusal};
-use crate::guard::{store_of_guard, unit_name, watches_other_server};
+use crate::guard::{examine_guard, store_of_guard, unit_name, watches_other_server};
 use crate::systemd::{DIRECTORY, is_main_process, systemctl, unit_of};
 
 pub(super) fn agent_unit(name: &str) -> String {
@@ -87,14 +90,80 @@ fn start_or_restart(unit: &str) -> &'static str {
     if is_running(unit) { "restart" } else { "start" }
 }
 
+fn postgres_data(
+    host: &Host,
+    server: &ServerPart,
+    process: ServerProcess,
+) -> Result<Option<PathBuf>> {
+    Ok(match kind_of(host, server)? {
+        DatabaseKind::Postgres => process.directory(),
+        DatabaseKind::Mysql | DatabaseKind::Redis => None,
+    })
+}
+
+/// The unit to name to the guard. Patroni is the main process of its unit, and not the server.
+fn unit_of_patroni(host: &Host, server: &ServerPart, process: ServerProcess) -> Option<String> {
+    if is_under_patroni(host, server) {
+        unit_of(&process)
+    } else {
+        None
+    }
+}
+
+/// Refuses a host on which `agent install` would fail. Without a running server, that step waits.
+fn ensure_agent_fits(
+    plan: &mut InstallPlan<'_>,
+    host: &Host,
+    server: &ServerPart,
+    name: &str,
+) -> Result<()> {
+    let Ok(process) = process_of(host, server) else {
+        return Ok(());
+    };
+
+    let request = AgentRequest {
+        name: name.to_owned(),
+        member: Some(server.address.to_string()),
+        data: postgres_data(host, server, process)?,
+        unit: None,
+        login: REJOIN_USER.to_owned(),
+        password_file: REJOIN_PASSWORD.into(),
+        certificate: AGENT_CERTIFICATE.into(),
+        key: AGENT_KEY.into(),
+        no_service: false,
+    };
+
+    // An operator may have put the password on the host instead of into the bundle.
+    let has_password = host.secret_file(REJOIN_PASSWORD).is_some();
+    let secrets = if has_password {
+        host.staging.directory()
+    } else {
+        FILES
+    };
+    if let Some(remark) =
+        examine_agent(&host.config, Path::new(FILES), Path::new(secrets), &request)?
+    {
+        plan.note(remark);
+    }
+    Ok(())
+}
+
+/// Refuses a host on which `guard --install` would fail. Without a running server, that step waits.
+fn ensure_guard_fits(host: &Host, server: &ServerPart) -> Result<()> {
+    let Ok(process) = process_of(host, server) else {
+        return Ok(());
+    };
+
+    let data = postgres_data(host, server, process)?;
+    let unit = unit_of_patroni(host, server, process);
+    examine_guard(data.as_deref(), unit.as_deref()).map(drop)
+}
+
 /// The options that select the running server.
 fn server_options(host: &Host, server: &ServerPart, part: &str) -> Result<Vec<String>, Halt> {
     let process = process_of(host, server)
         .map_err(|why| Halt::Waits(format!("{part} is set up later: {why}")))?;
-    let data = match kind_of(host, server)? {
-        DatabaseKind::Postgres => process.directory(),
-        DatabaseKind::Mysql | DatabaseKind::Redis => None,
-    };
+    let data = postgres_data(host, server, process)?;
     Ok(Vec::from_iter(
         data.map(|it| format!("--data={}", it.display())),
     ))
@@ -105,7 +174,7 @@ pub(super) fn plan_agent<'a>(
     host: &'a Host,
     server: &'a ServerPart,
     name: &'a str,
-) {
+) -> Result<()> {
     let unit = agent_unit(name);
     let password = host.manifest().files.get(REJOIN_PASSWORD);
     let url = match host.config.agents.get(name).map(|it| &it.reached) {
@@ -121,17 +190,27 @@ pub(super) fn plan_agent<'a>(
         manages_other_server(Path::new(FILES), name, process)
     });
     let description = match attachment {
-        Attachment::Unchanged if is_current(host, &unit, &input) => return,
+        Attachment::Unchanged if is_current(host, &unit, &input) => return Ok(()),
         Attachment::Unchanged => format!("{} the agent as {unit}", start_or_restart(&unit)),
         Attachment::Outdated if password.is_none() => {
-            return plan.note(format!(
+            plan.note(format!(
                 "{unit} still manages the former server. Run `pointsman agent install {name}` \
                  again, with its `--login` and `--password-file`."
             ));
+            return Ok(());
         }
         Attachment::Outdated => format!("move the agent {unit} to the running server"),
-        Attachment::Doubtful => return note_doubt(plan, &unit, server),
+        Attachment::Doubtful => {
+            note_doubt(plan, &unit, server);
+            return Ok(());
+        }
     };
+
+    // An agent that was set up by hand may have a login of its own.
+    let only_restarts = password.is_none() && is_enabled(&unit);
+    if !only_restarts {
+        ensure_agent_fits(plan, host, server, name)?;
+    }
 
     plan.add(description, move || {
         // A rejoin stops the server, and a restart of the agent would interrupt that rejoin.
@@ -140,8 +219,7 @@ pub(super) fn plan_agent<'a>(
         // After an interruption, the description may fit the server while the units do not.
         host.mark_set_up(&unit, "")?;
 
-        // An agent that was set up by hand may have a login of its own.
-        if password.is_none() && is_enabled(&unit) {
+        if only_restarts {
             systemctl(&["restart", &unit])?;
         } else {
             let member = format!("--member={}", server.address);
@@ -150,6 +228,7 @@ pub(super) fn plan_agent<'a>(
         }
         Ok(host.mark_set_up(&unit, &input)?)
     });
+    Ok(())
 }
 
 pub(super) fn plan_guard<'a>(
@@ -177,6 +256,9 @@ pub(super) fn plan_guard<'a>(
         "{guard:?} {store:?} {lease:?} {login:?} {:?}",
         host.config.sites
     );
+
+    // The paths of the staged files must not count as a change.
+    let input = input.replace(host.staging.directory(), IN_MEMORY);
     let unit = unit_name(&server.cluster, &guard.name);
     let attachment = Attachment::find(host, server, |process| {
         watches_other_server(&server.cluster, &guard.name, process)
@@ -190,6 +272,8 @@ pub(super) fn plan_guard<'a>(
             return Ok(());
         }
     };
+
+    ensure_guard_fits(host, server)?;
 
     plan.add(
         format!("{description}; the server keeps running"),
@@ -207,10 +291,8 @@ pub(super) fn plan_guard<'a>(
             if let Some(ca) = &guard.ask_ca {
                 command.push(format!("--ask-ca={}", Path::new(FILES).join(ca).display()));
             }
-            if is_under_patroni(host, server) {
-                let patroni = unit_of(&process_of(host, server)?);
-                command.extend(patroni.map(|unit| format!("--unit={unit}")));
-            }
+            let patroni = unit_of_patroni(host, server, process_of(host, server)?);
+            command.extend(patroni.map(|unit| format!("--unit={unit}")));
 
             can_register(host, server, guard, &store)?;
             host.run(&command)?;

@@ -59,12 +59,12 @@ impl<'a> Steps<'a> {
 
         host.program.plan(&mut plan);
         if own.site.is_some() {
-            plan_user(&mut plan, SERVICE_USER);
+            plan_user(&mut plan, SERVICE_USER)?;
         } else {
             site::plan_without_site(&mut plan, self.daemon);
         }
         if own.etcd.is_some() {
-            plan_user(&mut plan, ETCD_USER);
+            plan_user(&mut plan, ETCD_USER)?;
         }
 
         // The new files may have keys that the running program does not know.
@@ -111,7 +111,7 @@ impl<'a> Steps<'a> {
                 services::plan_guard(plan, host, server, guard)?;
             }
             if let Some(name) = &server.agent {
-                services::plan_agent(plan, host, server, name);
+                services::plan_agent(plan, host, server, name)?;
             }
         }
         Ok(())

@@ -30,18 +30,20 @@ pub(super) fn within<T, E>(
     }
 }
 
-pub(super) fn plan_user(plan: &mut InstallPlan<'_>, name: &'static str) {
+pub(super) fn plan_user(plan: &mut InstallPlan<'_>, name: &'static str) -> Result<()> {
     if UserAccount::named(name).is_some() {
-        return;
+        return Ok(());
     }
 
+    let mut useradd = programs::command(&programs::find("useradd")?)?;
+
     plan.add(format!("create the system user {name}"), move || {
-        let mut useradd = programs::command(Path::new("/usr/sbin/useradd"))?;
         useradd.args(["--system", "--user-group", "--no-create-home"]);
         useradd.args(["--home-dir", "/", "--shell", "/sbin/nologin", name]);
         output_of(&mut useradd, "")?;
         Ok(())
     });
+    Ok(())
 }
 
 /// Whether a unit runs, or is about to be restarted.
