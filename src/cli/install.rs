@@ -46,7 +46,7 @@ pub(super) fn run(common: &Common, given: &InstallArguments) -> Done {
             format!("{name} is installed.")
         } else {
             format!(
-                "{name} needs no further command. `journalctl -u {RESUME_UNIT}` shows its progress."
+                "{name} needs no further command on this host. `journalctl -u {RESUME_UNIT}` shows its progress."
             )
         }
     })

@@ -39,7 +39,7 @@
 //! | PostgreSQL | creates Pointsman's roles and grants; sets their announced passwords; `ALTER SYSTEM`; a reload |
 //! | MySQL, MariaDB | creates Pointsman's accounts, and sets their announced passwords; sets the timeout and the heartbeat of replication |
 //! | Redis, Valkey, Sentinel | creates Pointsman's users, and sets their announced passwords; changes settings, and has the server save them |
-//! | Pointsman's etcd | adds, promotes and removes this host's member; users and roles; a guard's record |
+//! | Pointsman's etcd | adds, promotes and removes this host's member, and that of a witness which has asked for it; at a witness, that request; users and roles; a guard's record |
 //! | the site on this host | a reload, or a handover to a new process |
 //!
 //! Only `--force-primary` changes the role of a database server. It runs `pg_ctl` as the server's

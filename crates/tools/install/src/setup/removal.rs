@@ -10,6 +10,7 @@ use pointsman_bundle::{EtcdPart, ServerPart};
 use super::etcd::{ETCD_DATA, ETCD_UNIT, SERVED};
 use super::etcd_cluster::{self, as_administrator};
 use super::etcd_program::ETCD_COPY;
+use super::etcd_witness::ask_for_other_site;
 use super::host::{FILES, Host};
 use super::plan::InstallPlan;
 use super::record::{SAVED_BUNDLE, STATE};
@@ -194,6 +195,13 @@ fn plan_member<'a>(plan: &mut InstallPlan<'a>, host: &'a Host, own: &'a EtcdPart
             ));
         }
     };
+
+    if own.is_delegated && leaves.is_some() {
+        plan.note(format!(
+            "etcd lists this witness's member until you {}.",
+            ask_for_other_site(host)
+        ));
+    }
 
     let description = match leaves {
         Some(_) => format!("take the member out of etcd, and remove {ETCD_UNIT}"),

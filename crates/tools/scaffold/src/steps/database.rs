@@ -56,7 +56,7 @@ const MARIADB_TIMEOUT: &str = "\
 ";
 
 const MYSQL_DATA: &str = "\
-# A rejoin renames the data directory, so `mysql` must be able to write its parent. If it cannot, move the data to:
+# A rejoin cannot replace a data directory that is a mount point. In that case, move the data to:
 # datadir = /var/lib/mysql/data
 ";
 
