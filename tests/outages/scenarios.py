@@ -242,7 +242,10 @@ def of_powers(system: type[System]) -> list[Scenario]:
         has_history=False,
         system=system,
     )
-    return [tried, replace(tried, name=f"{prefix}powers-divided", fault=powers.divided, adapt=powers.share_one_password)]
+    return [
+        tried,
+        replace(tried, name=f"{prefix}powers-divided", fault=powers.divided, adapt=powers.share_one_password),
+    ]
 
 
 def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
