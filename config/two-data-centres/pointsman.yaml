@@ -36,11 +36,12 @@ clusters:
         eu-west: ["host=db1.example.com port=5432 user=pointsman sslmode=prefer"]
         us-east: ["host=db2.example.com port=5432 user=pointsman sslmode=prefer"]
       password: {file: db.password}
+      monitor: {user: pointsman_monitor, password: {file: monitor.password}}   # the checks' login
       failover_after: 10s   # a primary that is cut off or stalled for longer is replaced
       hold_connection: true   # notices a dead server at once; takes one more session for each site
       silent_means: no_quorum   # a primary that neither the sites nor its standbys hear starts the failover
       crashing_writer: fail_over   # so does a primary that keeps crashing
-      heartbeat: {user: pointsman_heartbeat, password: {file: db.password}}   # or cannot commit
+      heartbeat: {user: pointsman_heartbeat, password: {file: heartbeat.password}}   # or cannot commit
       unreachable_writer: ask   # if the old primary cannot be fenced, a promotion waits for approval
 
 services:
