@@ -178,7 +178,7 @@ def divided(lab: Lab) -> Iterator[None]:
         lab.hosts[MONITOR].write(f"{WORKSPACE}/steps.sh", script)
         as_operator(lab, "sh -e steps.sh")
 
-    follow("> monitor.password")
+    follow("cp db.password")
     follow("> db.password.next")
     monitor, heartbeat = manual.code_block(lab.hosts[MONITOR], "manage-hosts", "monitor: {").strip().splitlines()
     changes = {"      hold_connection:": f"      {monitor.strip()}\n      hold_connection:"}

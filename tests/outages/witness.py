@@ -75,8 +75,14 @@ def take_root_away(lab: Lab) -> None:
     refusal = with_bundle(lab, witness, f"hosts/{name}.tar", "pointsman install --yes - 2>&1", check=False)
     expect(f"the witness to keep its login until etcd knows the new one: {refusal}", "Nothing was changed" in refusal)
 
+    own = commands.pop(name)
     for command in commands.values():
         over_ssh(lab, command)
+
+    # The reload guard objects to a site that stops serving.
+    objection = with_bundle(lab, witness, f"hosts/{name}.tar", "pointsman install --yes - 2>&1", check=False)
+    accepted = objection.partition("BUNDLE --accept ")[2].split()[0].strip("`.")
+    over_ssh(lab, own, f"--accept {accepted}")
     until_complete(lab)
     expect("no copy of the earlier keys", not powerful & private_keys(witness))
     etcdctl(witness, "endpoint health")
