@@ -148,10 +148,10 @@ def share_one_password(workstation: Host, directory: str) -> None:
     )
 
 
-def install_databases_first(lab: Lab) -> None:
-    """After each host, the database must be protected, and every site must still inspect it."""
+def install_primary_last(lab: Lab, only: list[str] | None = None) -> None:
+    """The least convenient order. After each host, the sites must still inspect the database, and be ready."""
     commands = write_bundles(lab)
-    for name in sorted(commands, key=lambda it: (it != WRITER.name, it != STANDBY.name)):
+    for name in only or sorted(commands, key=lambda it: it == WRITER.name):
         over_ssh(lab, commands[name])
         until_complete(lab)
         for site in lab.sites:
@@ -179,16 +179,18 @@ def divided(lab: Lab) -> Iterator[None]:
         as_operator(lab, "sh -e steps.sh")
 
     follow("cp db.password")
+    install_primary_last(lab, only=[STANDBY.name, WRITER.name])
+
     follow("> db.password.next")
     monitor, heartbeat = manual.code_block(lab.hosts[MONITOR], "manage-hosts", "monitor: {").strip().splitlines()
     changes = {"      hold_connection:": f"      {monitor.strip()}\n      hold_connection:"}
     if has_heartbeat:
         changes[heartbeat.strip().replace("heartbeat.password", "db.password")] = heartbeat.strip()
     edit(lab, "pointsman.yaml", changes)
-    install_databases_first(lab)
+    install_primary_last(lab)
 
     follow("mv db.password.next")
-    install_databases_first(lab)
+    install_primary_last(lab)
 
     for user in ["pointsman", "pointsman_heartbeat", "pointsman_monitor"]:
         expect(f"the earlier password not to suit {user}", not logs_in(lab, witness_of(lab), user, known))

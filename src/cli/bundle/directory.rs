@@ -12,8 +12,10 @@ use pointsman_bundle::{
 };
 use pointsman_config::{Config, literal_secrets, yaml};
 use pointsman_decide::Setup;
-use pointsman_io::NEXT_PASSWORD_SUFFIX;
-use pointsman_scaffold::{AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, REJOIN_PASSWORD};
+use pointsman_io::OtherPassword;
+use pointsman_scaffold::{
+    AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, MONITOR_PASSWORD, REJOIN_PASSWORD,
+};
 use pointsman_sys::{self as sys, ConfigFile, ConfigFiles};
 
 use crate::cli::args::CONFIG;
@@ -187,7 +189,7 @@ impl OperatorDirectory {
         };
         let mut readers = files_of_host(host, self.config(), &self.mentions, has_identity);
         for (name, reader) in readers.clone() {
-            readers.insert(name + NEXT_PASSWORD_SUFFIX, reader);
+            readers.insert(name + OtherPassword::Next.suffix(), reader);
         }
         for (name, reader) in self.unnamed_files(host) {
             readers.entry(name).or_insert(reader);
@@ -281,7 +283,8 @@ impl OperatorDirectory {
 
         // Any server may be the writer, on which the users are created.
         if !host.servers.is_empty() {
-            files.push((REJOIN_PASSWORD.to_owned(), FileReader::Installer));
+            let passwords = [REJOIN_PASSWORD, MONITOR_PASSWORD];
+            files.extend(passwords.map(|name| (name.to_owned(), FileReader::Installer)));
         }
         files
     }

@@ -41,8 +41,25 @@ fn triggered() -> Setup<'static> {
 
 #[test]
 fn a_full_standby_replaces_a_lost_writer() {
-    let [mut fra, ams] = postgres(&[]);
-    let site = Replicated::postgres(&[&fra, &ams], triggered());
+    assert_full_standby_takes_over(postgres(&[]), triggered());
+}
+
+/// The role of the checks may end no session, so the promotion needs a reserved session of its own.
+#[test]
+fn a_full_standby_takes_over_although_the_checks_can_only_monitor() {
+    let [fra, ams] = postgres(&[]);
+    fra.sql("CREATE ROLE pointsman_monitor LOGIN PASSWORD 'points' IN ROLE pg_read_all_stats");
+    fra.wait_for(&ams);
+
+    let setup = Setup {
+        options: "unreachable_writer: promote, monitor: {user: pointsman_monitor, password: {file: password}}",
+        ..triggered()
+    };
+    assert_full_standby_takes_over([fra, ams], setup);
+}
+
+fn assert_full_standby_takes_over([mut fra, ams]: [Postgres; 2], setup: Setup) {
+    let site = Replicated::postgres(&[&fra, &ams], setup);
     insert(&fra, 3).unwrap();
     fra.wait_for(&ams);
     site.ready(0);

@@ -63,3 +63,41 @@ fn the_statements_of_init_have_verifiers_that_serve_md5_rules() {
     ));
     assert_passwords_work_and_are_hidden(&machine);
 }
+
+/// The site has the passwords that the second round installs. The server has the earlier ones, as if
+/// it ran on a host whose turn has not come.
+#[test]
+fn a_site_logs_in_whether_it_is_behind_the_server_or_ahead_of_it() {
+    let machine = with_postgres();
+    let give_server = |password: &str| {
+        machine.succeed(&format!(
+            "{SQL}; sql -c \"ALTER ROLE pointsman_monitor PASSWORD '{password}'\""
+        ));
+    };
+    let logs_in = || {
+        machine
+            .run("pointsman probe eu | grep 'is the primary'")
+            .succeeded()
+    };
+
+    install_edited(
+        &machine,
+        "echo first-secret >monitor.password; printf 'second-secret\\n\\n' >monitor.password.next",
+    );
+    give_server("second-secret");
+    assert!(logs_in());
+
+    give_server("first-secret");
+    install_edited(&machine, "mv monitor.password.next monitor.password");
+    machine
+        .succeed("PGPASSWORD=second-secret psql -h 127.0.0.1 -U pointsman_monitor postgres -c ''");
+
+    give_server("first-secret");
+    assert!(logs_in());
+    give_server("third-secret");
+    assert!(!logs_in());
+
+    give_server("second-secret");
+    let repeated = machine.succeed("pointsman install --yes");
+    assert!(repeated.contains("Nothing needs to change"), "{repeated}");
+}

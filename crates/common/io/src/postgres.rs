@@ -31,8 +31,8 @@ use super::{
 };
 use crate::failure;
 use crate::meter::Meter;
+use crate::passwords::UntriedPasswords;
 use crate::reserved_sessions::ReserveKey;
-use crate::secret::next_password;
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
 const SESSION_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -305,19 +305,19 @@ impl Session {
         net: &Net,
         login: &Login<'_>,
     ) -> Result<Self, SqlFailure> {
-        let refusal = match Self::open_with_password(contact, net, login).await {
-            Err(error) if error.is(&SqlState::INVALID_PASSWORD) => error,
-            opened => return opened,
-        };
-        let Some(next) = next_password(login.password, contact.deadline()).await else {
-            return Err(refusal);
-        };
-
-        let login = Login {
-            password: Some(&next),
-            ..*login
-        };
-        Box::pin(Self::open_with_password(contact, net, &login)).await
+        let mut untried = UntriedPasswords::beside(login.password);
+        let mut other = None;
+        loop {
+            let login = Login {
+                password: other.as_ref().or(login.password),
+                ..*login
+            };
+            let refusal = match Self::open_with_password(contact, net, &login).await {
+                Err(error) if error.is(&SqlState::INVALID_PASSWORD) => error,
+                opened => return opened,
+            };
+            other = Some(untried.take(contact.deadline()).await.ok_or(refusal)?);
+        }
     }
 
     async fn open_with_password(

@@ -35,25 +35,6 @@ pub async fn read_secret(place: &SecretRef, deadline: Deadline) -> Result<Secret
     }
 }
 
-/// Ends the name of the file with the password that a database user is about to get.
-pub const NEXT_PASSWORD_SUFFIX: &str = ".next";
-
-/// The file `NAME.next` beside a password file, if there is one. A login that is refused tries that
-/// password too, so that the server and its clients need not change at the same instant.
-pub(crate) async fn next_password(
-    place: Option<&SecretRef>,
-    deadline: Deadline,
-) -> Option<SecretRef> {
-    let Some(SecretRef::File(path)) = place else {
-        return None;
-    };
-
-    let mut name = path.clone().into_os_string();
-    name.push(NEXT_PASSWORD_SUFFIX);
-    let next = SecretRef::File(name.into());
-    read_secret(&next, deadline).await.is_ok().then_some(next)
-}
-
 /// Whether this site is a witness whose bundle has left a secret out.
 pub fn is_withheld(config: &Config, place: &SecretRef) -> bool {
     config.is_witness() && matches!(place, SecretRef::File(path) if !path.exists())

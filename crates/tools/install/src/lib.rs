@@ -7,7 +7,7 @@
 //!
 //! | Place | Change |
 //! |---|---|
-//! | `/etc/pointsman` | the bundle's files; `etcd/join.env` and `etcd/etcdctl.env` |
+//! | `/etc/pointsman` | the bundle's files; `NAME.previous` for a password that has changed; `etcd/join.env` and `etcd/etcdctl.env` |
 //! | the directory of the configuration | `agent-NAME.yaml` and `agent-NAME.pgpass` |
 //! | `/usr/bin/pointsman` or `/usr/local/bin/pointsman` | a copy of the running program |
 //! | `/usr/local/lib/pointsman/etcd` | a copy of the shipped etcd |

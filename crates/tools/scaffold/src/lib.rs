@@ -31,7 +31,8 @@ pub use configuration::WEBSITE_CHECKS;
 pub use database::{DatabaseServers, Detected, Manager, System, Unsupported};
 pub use file_names::{
     AGENT_CERTIFICATE, AGENT_KEY, API_CERTIFICATE, API_KEY, BUNDLES, CA, CONFIGURATION,
-    CONSOLE_TOKEN, ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY, INVENTORY, PASSWORD, REJOIN_PASSWORD,
+    CONSOLE_TOKEN, ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY, INVENTORY, MONITOR_PASSWORD, PASSWORD,
+    REJOIN_PASSWORD,
 };
 pub use files::{File, SecretSource};
 pub use grants::REJOIN_USER;

@@ -32,7 +32,7 @@ use pointsman_config::HostPort;
 use super::stream::{Wire, metered, secured, talk};
 use super::{Close, Contact, Failure, Meter, Net, TrustFiles, read_secret};
 use crate::Ending;
-use crate::secret::next_password;
+use crate::passwords::UntriedPasswords;
 
 /// The error for a wrong user or password.
 const ACCESS_DENIED: u16 = 1045;
@@ -175,19 +175,19 @@ impl Session {
         net: &Net,
         login: &Login<'_>,
     ) -> Result<Self, MysqlFailure> {
-        let refusal = match Self::open_with_password(contact, net, login).await {
-            Err(error) if error.code == Some(ACCESS_DENIED) => error,
-            opened => return opened,
-        };
-        let Some(next) = next_password(login.password, contact.deadline()).await else {
-            return Err(refusal);
-        };
-
-        let login = Login {
-            password: Some(&next),
-            ..*login
-        };
-        Box::pin(Self::open_with_password(contact, net, &login)).await
+        let mut untried = UntriedPasswords::beside(login.password);
+        let mut other = None;
+        loop {
+            let login = Login {
+                password: other.as_ref().or(login.password),
+                ..*login
+            };
+            let refusal = match Self::open_with_password(contact, net, &login).await {
+                Err(error) if error.code == Some(ACCESS_DENIED) => error,
+                opened => return opened,
+            };
+            other = Some(untried.take(contact.deadline()).await.ok_or(refusal)?);
+        }
     }
 
     async fn open_with_password(

@@ -4,7 +4,7 @@ use pointsman_config::HostPort;
 use tokio::io::{AsyncWriteExt, BufReader};
 
 use super::{Limits, Login, Reply, connect, invalid_response, read, redact_password, write};
-use crate::secret::next_password;
+use crate::passwords::UntriedPasswords;
 use crate::stream::{Wire, talk};
 use crate::{Contact, Failure, FailureClass, Net, read_secret};
 
@@ -41,19 +41,19 @@ impl Session {
         net: &Net,
         login: &Login<'_>,
     ) -> Result<Self, Failure> {
-        let refusal = match Self::open_with_password(contact, net, login).await {
-            Err(failure) if failure.class == FailureClass::Denied => failure,
-            opened => return opened,
-        };
-        let Some(next) = next_password(login.password, contact.deadline()).await else {
-            return Err(refusal);
-        };
-
-        let login = Login {
-            password: Some(&next),
-            ..*login
-        };
-        Box::pin(Self::open_with_password(contact, net, &login)).await
+        let mut untried = UntriedPasswords::beside(login.password);
+        let mut other = None;
+        loop {
+            let login = Login {
+                password: other.as_ref().or(login.password),
+                ..*login
+            };
+            let refusal = match Self::open_with_password(contact, net, &login).await {
+                Err(error) if error.class == FailureClass::Denied => error,
+                opened => return opened,
+            };
+            other = Some(untried.take(contact.deadline()).await.ok_or(refusal)?);
+        }
     }
 
     async fn open_with_password(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use pointsman_bundle::{FileChange, FileReader, PackedFile, sha256};
-use pointsman_io::Clock;
+use pointsman_io::{Clock, OtherPassword};
 
 use super::host::{FILES, Host};
 use super::record::STATE;
@@ -135,7 +135,7 @@ impl FilePlan {
         }))
     }
 
-    /// Makes the changes. After an error, the files are as they were.
+    /// Makes the changes that precede the site's reload. After an error, the files are as they were.
     pub fn apply(&self, host: &Host) -> Result<Undo> {
         let mut undo = Undo(Vec::new());
         match self.change_all(host, &mut undo) {
@@ -161,11 +161,17 @@ impl FilePlan {
             if *change == FileChange::KeepEdit || earlier == wanted {
                 continue;
             }
+            if wanted.is_none() && host.manifest().withheld.contains(name) {
+                continue;
+            }
 
             if let Some(earlier) = &earlier
                 && *change != FileChange::None
             {
                 disk::write_private(&kept.join(name), &earlier.content)?;
+            }
+            if let (Some(earlier), Some(wanted)) = (&earlier, &wanted) {
+                keep_previous_password(name, earlier, wanted, undo)?;
             }
             undo.0.push((path.clone(), earlier));
             put(&path, wanted.as_ref())?;
@@ -173,8 +179,15 @@ impl FilePlan {
         Ok(())
     }
 
-    /// Records that the bundle's files are in use.
+    /// Deletes the secrets that the site has needed until its reload, and records that the bundle's
+    /// files are in use.
     pub fn commit(&self, host: &Host) -> Result<()> {
+        for name in self.with(FileChange::Remove) {
+            let path = checked_path(name)?;
+            disk::remove_file(&OtherPassword::Previous.beside(&path))?;
+            disk::remove_file(&path)?;
+        }
+
         let files = installed_files(host).map(|(name, file)| (name.clone(), file.sha256.clone()));
         host.update_record(|record| {
             record.files = files.collect();
@@ -208,6 +221,29 @@ impl Undo {
             ))
         }
     }
+}
+
+/// If a password is replaced by the announced one, the server may get that only later.
+fn keep_previous_password(
+    name: &str,
+    earlier: &Version,
+    wanted: &Version,
+    undo: &mut Undo,
+) -> Result<()> {
+    let beside = |other: OtherPassword| checked_path(&format!("{name}{}", other.suffix()));
+    let announced = read(&beside(OtherPassword::Next)?)?;
+    if earlier.content == wanted.content || announced.is_none_or(|it| it.content != wanted.content)
+    {
+        return Ok(());
+    }
+
+    let path = beside(OtherPassword::Previous)?;
+    let previous = Version {
+        content: earlier.content.clone(),
+        ..*wanted
+    };
+    undo.0.push((path.clone(), read(&path)?));
+    put(&path, Some(&previous))
 }
 
 /// The path of a file. A link could lead anywhere, and root must not write there.

@@ -18,7 +18,7 @@ use super::plan::{Halt, InstallPlan};
 use super::redis_files::ServerFiles;
 use super::server::{ADMINISTRATOR_HINT, LOGIN_WAIT, administrators_password, keep_copy, trust_of};
 use super::system::within;
-use super::users::{OwnUser, plan_new_passwords, with_new_password};
+use super::users::{OwnUser, OwnUsers, plan_new_passwords, with_new_password};
 use crate::account::UserAccount;
 use crate::disk;
 use crate::error::{InstallError, Result, failure, refusal};
@@ -286,6 +286,25 @@ fn describe(what: &str, commands: [&[RedisCommand]; 2]) -> String {
     format!("{what}:\n{}", lines.join("\n"))
 }
 
+fn login_of_checks(
+    host: &Host,
+    server: &ServerPart,
+    options: &RedisOptions,
+) -> Result<Option<RedisLogin>> {
+    if let Some(monitor) = &options.monitor {
+        return Ok(Some(RedisLogin {
+            user: Some(monitor.user.clone()),
+            password: monitor.password.clone(),
+        }));
+    }
+
+    let prepared = OwnUsers::of(host, &server.cluster)?.monitor;
+    Ok(prepared.map(|it| RedisLogin {
+        user: Some(it.name.to_owned()),
+        password: Some(it.password),
+    }))
+}
+
 /// Redis does not replicate its users, so every server gets them.
 pub(super) fn plan_server<'a>(
     plan: &mut InstallPlan<'a>,
@@ -304,11 +323,7 @@ pub(super) fn plan_server<'a>(
         .as_ref()
         .and_then(|it| it.groups.get(&server.region));
     let mut commands = Vec::from_iter(caller.new_user(&options.login, REDIS)?);
-    if let Some(monitor) = &options.monitor {
-        let login = RedisLogin {
-            user: Some(monitor.user.clone()),
-            password: monitor.password.clone(),
-        };
+    if let Some(login) = login_of_checks(host, server, options)? {
         commands.extend(caller.new_user(&login, OF_CHECKS)?);
     }
     if let Some(group) = group {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use pointsman_base::SecretRef;
 use pointsman_bundle::{Bundle, sha256};
 use pointsman_config::{ClusterKind, Config};
-use pointsman_io::read_secret_now;
+use pointsman_io::{OtherPassword, read_secret_now};
 
 use crate::disk::{self, PRIVATE_DIRECTORY};
 use crate::error::Result;
@@ -65,7 +65,9 @@ impl Staging {
         let exact = redis_passwords(config);
         for (name, file) in &mut bundle.manifest.files {
             let place = SecretRef::File(self.path(name));
-            if !name.ends_with(".password") || exact.contains(&&place) {
+            let configured = name.trim_end_matches(OtherPassword::Next.suffix());
+            let is_exact = exact.contains(&&SecretRef::File(self.path(configured)));
+            if !configured.ends_with(".password") || is_exact {
                 continue;
             }
 

@@ -1,15 +1,16 @@
 //! Pointsman's own database users, and the changes of their passwords.
 //!
-//! A password changes in two installations. The first announces it in a file `NAME.next`, which
-//! every refused login tries too. The second has it in `NAME`, and gives it to the server. No other
-//! password is ever set, so an outdated bundle cannot lock the sites out.
+//! A password changes in two installations. The first announces it in a file `NAME.next`. The second
+//! has it in `NAME`, keeps the earlier one in `NAME.previous`, and gives the new one to the server.
+//! A refused login tries all three files, so the hosts can be installed in any order. Only an
+//! announced password is ever set, so an outdated bundle cannot lock the sites out.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use pointsman_base::SecretRef;
 use pointsman_config::{DatabaseOptions, HostPort};
-use pointsman_io::NEXT_PASSWORD_SUFFIX;
+use pointsman_io::OtherPassword;
+use pointsman_scaffold::MONITOR_PASSWORD;
 use pointsman_scaffold::grants::{HEARTBEAT_USER, MONITOR_USER, USER};
 
 use super::host::{Host, reveal};
@@ -37,9 +38,7 @@ impl OwnUser {
             return None;
         };
 
-        let mut name = path.clone().into_os_string();
-        name.push(NEXT_PASSWORD_SUFFIX);
-        let next = PathBuf::from(name);
+        let next = OtherPassword::Next.beside(path);
         next.exists().then_some(SecretRef::File(next))
     }
 
@@ -77,11 +76,22 @@ impl OwnUsers {
             }
             None => None,
         };
-        let monitor = cluster.kind.monitor();
+
+        // The user exists on all servers before the configuration names it, so that no site logs in
+        // too early.
+        let monitor = match cluster.kind.monitor() {
+            Some(monitor) => own(MONITOR_USER, &monitor.user, &monitor.password),
+            None if workflows.is_some() => own(
+                MONITOR_USER,
+                MONITOR_USER,
+                &host.secret_file(MONITOR_PASSWORD),
+            ),
+            None => None,
+        };
         let heartbeat = cluster.kind.heartbeat();
         Ok(Self {
             workflows,
-            monitor: monitor.and_then(|it| own(MONITOR_USER, &it.user, &it.password)),
+            monitor,
             heartbeat: heartbeat.and_then(|it| own(HEARTBEAT_USER, &it.user, &it.password)),
         })
     }
