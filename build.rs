@@ -12,6 +12,7 @@ fn main() {
     let id = match std::env::var("POINTSMAN_BUILD") {
         Ok(id) if !id.trim().is_empty() => id.trim().to_owned(),
         _ if std::env::var("PROFILE").is_ok_and(|profile| profile == "debug") => {
+            link_at_fixed_address();
             "debug build".to_owned()
         }
         _ => {
@@ -24,6 +25,14 @@ fn main() {
     };
 
     println!("cargo::rustc-env=POINTSMAN_BUILD_ID={id}");
+}
+
+/// An unoptimised program has half a million addresses that the loader would adjust at each start,
+/// and the tests start it many thousand times. Release builds keep their random address.
+fn link_at_fixed_address() {
+    if std::env::var("TARGET").is_ok_and(|target| target.ends_with("-linux-gnu")) {
+        println!("cargo::rustc-link-arg=-no-pie");
+    }
 }
 
 /// The commit that the sources in `root` come from, and the files that change with it.

@@ -97,7 +97,8 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 # shellcheck disable=SC2086 # a list of options
-set -- cargo-nextest nextest run --locked $targets "--cargo-${profile#--}" "$@"
+set -- cargo-nextest nextest run --locked $targets "--cargo-${profile#--}" \
+    --config "target.'cfg(unix)'.runner = ['$PWD/tests/admit.sh']" "$@"
 # As root, everything else that an interrupted test leaves behind ends with these namespaces.
 isolate='unshare --pid --ipc --fork --kill-child --mount-proc'
 # shellcheck disable=SC2086 # a list of words

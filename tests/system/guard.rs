@@ -243,11 +243,13 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     until("the primary to be healthy again", PATIENCE, || {
         daemon.health("eu") == "healthy"
     });
-    assert!(
+
+    // While etcd is still starting, the site can lose its lease once more.
+    until("the site to accept an order", PATIENCE, || {
         daemon
             .cli(&["automation", "on", "--reason", "restarted"])
             .succeeded()
-    );
+    });
     assert!(
         daemon.executions().is_empty(),
         "a restart has started the failover"

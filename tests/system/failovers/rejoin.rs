@@ -43,6 +43,15 @@ pub(super) fn start_when<const N: usize>(
     when: &str,
     stage: &str,
 ) -> (Replicated, [DatabaseHost; N]) {
+    start_with(servers, Setup::default(), when, stage)
+}
+
+pub(super) fn start_with<const N: usize>(
+    servers: &[Postgres; N],
+    setup: Setup,
+    when: &str,
+    stage: &str,
+) -> (Replicated, [DatabaseHost; N]) {
     servers[0].sql(GRANTS);
     servers[1..]
         .iter()
@@ -61,7 +70,7 @@ pub(super) fn start_when<const N: usize>(
             &DEMOTE.replace("agent:", "needs: [dial], agent:"),
         ],
         other_workflow: Some(("rejoin", when, stage)),
-        ..Setup::default()
+        ..setup
     };
     (Replicated::postgres(&servers.each_ref(), setup), hosts)
 }

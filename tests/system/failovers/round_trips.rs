@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::rejoin::{ON_RETURN, rejoin_stage, start_when};
+use super::rejoin::{ON_RETURN, rejoin_stage, start_with};
 use crate::common::distance::{Observer, far_away};
-use crate::common::replicated::postgres;
+use crate::common::replicated::{Setup, postgres};
 
 /// Long enough for all statements of a batch to be sent before the first is answered.
 const ONE_WAY: Duration = Duration::from_millis(40);
@@ -70,7 +70,13 @@ fn a_planned_move_needs_few_round_trips_without_a_writer() {
         server.reach_at(relay);
     }
 
-    let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
+    // The distance alone takes most of the usual limits.
+    let patient = Setup {
+        options: "interval: 3s, timeout: 2500ms",
+        single_attempt: Some("1m"),
+        ..Setup::default()
+    };
+    let (world, _hosts) = start_with(&servers, patient, ON_RETURN, &rejoin_stage(""));
     world.order(&["switchover", "--to", "ams"]);
     let execution = world.daemon.get("/v1/executions").to_string();
     assert!(execution.contains("shut down cleanly"), "{execution}");
