@@ -34,6 +34,7 @@ pub(super) fn run(common: &Common, given: &InstallArguments) -> Done {
     let outcome = installer.install(&InstallRequest {
         bundle: given.bundle.clone(),
         replace_edits: given.replace_edits,
+        allow_removals: given.allow_removals,
         accept: given.accept.clone(),
         host: given.host.clone(),
         etcd_program: given.etcd_program.clone(),

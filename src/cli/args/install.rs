@@ -36,6 +36,10 @@ pub struct InstallArguments {
     /// Also replaces files that were edited on this host, and keeps a copy of each.
     #[arg(long)]
     pub replace_edits: bool,
+    /// Lets a bundle remove services, databases or workflows although it is from a copy of the
+    /// directory that has never had them.
+    #[arg(long)]
+    pub allow_removals: bool,
     /// Allows the change for which the reload guard has printed this hash. Can be repeated.
     #[arg(long, value_name = "HASH", value_delimiter = ',')]
     pub accept: Vec<String>,

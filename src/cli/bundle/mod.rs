@@ -5,15 +5,18 @@ mod certificates;
 mod console_ca;
 mod directory;
 mod lost_guards;
+mod sharing;
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, absolute};
+use std::{fs, io};
 
 use pointsman_base::{Timestamp, plain_text};
 use pointsman_bundle::{
-    Bundle, FileReader, HostInventory, HostPlan, Manifest, PackedFile, plan_hosts, sha256,
+    Bundle, FileReader, HostInventory, HostPlan, Manifest, PackedFile, Revision, free_agents,
+    plan_hosts, self_hosted_database, sha256,
 };
+use pointsman_config::Config;
 use pointsman_io::Clock;
 use pointsman_scaffold::{
     AGENT_CERTIFICATE, AGENT_KEY, API_CERTIFICATE, API_KEY, BUNDLES, Blueprint, BundleTarget, CA,
@@ -31,6 +34,9 @@ use super::exit::{Done, Exit};
 use super::public_file::write_public;
 use super::text::{complain, print, print_json};
 
+/// The file with the history of the directory; see [`Revision`].
+const REVISIONS: &str = "revisions.txt";
+
 const INVENTORY_EXAMPLE: &str = "\
 For an installation that was set up by hand, write that file like this:
 
@@ -46,6 +52,15 @@ pub(super) struct WrittenBundles {
     certificates_end: Option<Timestamp>,
     /// The directory had no CA for the console, or one for other addresses.
     has_new_console_ca: bool,
+    /// The files of the directory that the configuration names as secrets.
+    secrets: BTreeSet<String>,
+}
+
+impl WrittenBundles {
+    /// Keeps the secrets out of Git, and warns of those that other users can read.
+    pub fn protect_secrets(&self, directory: &Path) {
+        sharing::protect(directory, &self.secrets);
+    }
 }
 
 pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
@@ -60,6 +75,8 @@ pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
     }
 
     let written = write(&path, &inventory, arguments.renew)?;
+    written.protect_secrets(&path);
+
     if common.output == Output::Json {
         let bundles = written.targets.iter();
         let bundles =
@@ -99,7 +116,7 @@ pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
 
 /// What [`create`] adds to a directory.
 pub(super) fn created_names(has_own_etcd: bool) -> Vec<&'static str> {
-    let mut names = vec![AUTHORITY, BUNDLES, CA, Blueprint::CONSOLE_CA];
+    let mut names = vec![AUTHORITY, BUNDLES, REVISIONS, CA, Blueprint::CONSOLE_CA];
     names.extend([API_CERTIFICATE, API_KEY, AGENT_CERTIFICATE, AGENT_KEY]);
     if has_own_etcd {
         names.extend([ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY]);
@@ -167,6 +184,9 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
         console = Some(ConsoleCa::ensure(&authority, addresses).map_err(Exit::Missing)?);
     }
 
+    let history = read_history(path).map_err(Exit::Missing)?;
+    let revision = Revision::of(directory.config(), &history, Clock.now().wall);
+
     // All bundles are packed before the first is written, so that an error leaves the earlier set.
     let mut archives = BTreeMap::new();
     let mut certificates_end = None;
@@ -182,12 +202,14 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
             .files_of(host, issued.files)
             .map_err(Exit::Missing)?;
         warn_of_shared_login(host, &files);
-        let bundle = assemble(inventory, &directory, host, &hosts, files);
+        warn_of_unused_agents(directory.config(), host);
+        let bundle = assemble(inventory, &directory, &revision, host, &hosts, files);
         archives.insert(
             format!("{}.tar", host.name),
             pack(&bundle).map_err(Exit::No)?,
         );
     }
+    write_beside(path, REVISIONS, &revision.history(), true).map_err(Exit::Missing)?;
     replace_archives(&path.join(BUNDLES), &archives).map_err(Exit::Missing)?;
 
     let has_new_console_ca = match &console {
@@ -207,7 +229,17 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
         targets: targets.collect(),
         certificates_end,
         has_new_console_ca,
+        secrets: directory.secrets(),
     })
+}
+
+fn read_history(directory: &Path) -> Result<String, String> {
+    let path = directory.join(REVISIONS);
+    match fs::read(&path) {
+        Ok(octets) => Ok(String::from_utf8_lossy(&plain_text(&octets)).into_owned()),
+        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        Err(why) => Err(format!("cannot read {}: {why}", path.display())),
+    }
 }
 
 /// Writes the file that operators import, and returns whether it has changed.
@@ -220,6 +252,7 @@ fn publish_console_ca(directory: &Path, console: &ConsoleCa) -> Result<bool, Str
 fn assemble(
     inventory: &HostInventory,
     directory: &OperatorDirectory,
+    revision: &Revision,
     host: &HostPlan,
     all: &[HostPlan],
     files: BTreeMap<String, HostFile>,
@@ -239,6 +272,7 @@ fn assemble(
     let manifest = Manifest {
         installation: inventory.installation.clone(),
         written_at: Clock.now().wall,
+        revision: Some(revision.clone()),
         host: host.clone(),
         others: all.iter().filter(|it| *it != host).cloned().collect(),
         files: listed.collect(),
@@ -274,6 +308,27 @@ fn warn_of_shared_login(host: &HostPlan, files: &BTreeMap<String, HostFile>) {
                 server.address
             ));
         }
+    }
+}
+
+/// A server without an agent cannot rejoin after a failover.
+fn warn_of_unused_agents(config: &Config, host: &HostPlan) {
+    let needs_agent = |cluster: &str| {
+        let id = config.clusters.id(cluster);
+        let kind = id.and_then(|id| self_hosted_database(&config.clusters[id].kind));
+        kind.is_some_and(|it| !it.properties().rejoins_by_region)
+    };
+    let mut servers = host.servers.iter();
+    let Some(server) = servers.find(|it| it.agent.is_none() && needs_agent(&it.cluster)) else {
+        return;
+    };
+
+    for agent in free_agents(config, host) {
+        complain(&format!(
+            "warning: the agent `{agent}` is not in the bundle of {}, and {} has no agent. If it is \
+             that server's agent, name it `{}-{}`",
+            host.name, server.address, server.cluster, server.region
+        ));
     }
 }
 

@@ -133,10 +133,10 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         .map_err(Exit::Missing)?;
     files.extend(copies.into_files());
     let mut written = NewFiles::create(&arguments.to, &files)?;
-    let mut bundles = Vec::new();
+    let mut bundles = None;
     if runner == DaemonRunner::Installer {
         written.expect(&arguments.to, &bundle::created_names(has_own_etcd))?;
-        bundles = bundle::create(&directory)?.targets;
+        bundles = Some(bundle::create(&directory)?);
     }
 
     let config = ConfigFile::read(&arguments.to.join(CONFIGURATION))?;
@@ -144,6 +144,10 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         refused("these options lead to invalid files, so none was written").caused_by(&errors)
     })?;
     written.keep();
+    if let Some(bundles) = &bundles {
+        bundles.protect_secrets(&directory);
+    }
+    let bundles = bundles.map(|it| it.targets).unwrap_or_default();
     complain(&warnings.render(colour(true)));
 
     let failing_checks = if arguments.offline {

@@ -93,7 +93,10 @@ fn each_secret_reaches_only_the_hosts_that_use_it() {
     }
 
     let open = "find . -mindepth 1 -perm /077 ! -name '*.yaml' ! -name '*.zone' ! -name '*.pem'";
-    assert_eq!(succeed(at, open).out, "./parent-records.txt\n");
+    assert_eq!(
+        succeed(at, &format!("{open} | LC_ALL=C sort")).out,
+        "./.gitignore\n./parent-records.txt\n./revisions.txt\n"
+    );
 }
 
 #[test]
@@ -463,4 +466,83 @@ fn a_site_behind_nat_listens_on_its_private_address_and_can_share_a_database_hos
     let text = |name: &str| String::from_utf8_lossy(&contents[name]).into_owned();
     assert!(text("pointsman.yaml").contains("127.0.1.1:53"));
     assert!(text("gtm.example.com.zone").contains("A 127.0.2.1"));
+}
+
+#[test]
+fn git_takes_no_secret_and_a_secret_that_others_can_read_gets_a_warning() {
+    let scratch = Scratch::new("bundles");
+    let at = scratch.path();
+    succeed(
+        at,
+        &format!("git init -q && printf /notes >.gitignore && {INIT} --channel {PAGER}"),
+    );
+    edit(at, "pointsman.yaml", "on-call.secret", "'pager [eu]'");
+    succeed(
+        at,
+        "mv on-call.secret 'pager [eu]' && touch notes && pointsman bundle",
+    );
+
+    let private = "git add -A && git ls-files -z | xargs -0 -I NAME find NAME ! -perm -004";
+    assert_eq!(succeed(at, private).out, "");
+    let taken = succeed(at, "git ls-files").out;
+    for (name, is_taken) in [
+        ("revisions.txt", true),
+        ("hosts.yaml", true),
+        ("notes", false),
+    ] {
+        assert_eq!(taken.contains(name), is_taken, "{taken}");
+    }
+
+    let ignored = succeed(at, "cat .gitignore").out;
+    let printed = succeed(
+        at,
+        "chmod 755 . && chmod -R o+rX authority 'pager [eu]' && pointsman bundle",
+    );
+    assert_eq!(succeed(at, "cat .gitignore").out, ignored);
+
+    let fix = printed
+        .err
+        .split_once("Run there: ")
+        .unwrap()
+        .1
+        .lines()
+        .next()
+        .unwrap();
+    assert!(fix.contains("pager [eu]"), "{printed}");
+    assert!(
+        !succeed(at, &format!("{fix} && pointsman bundle"))
+            .err
+            .contains("can read")
+    );
+}
+
+#[test]
+fn an_agent_may_be_named_after_its_database_and_another_name_gets_a_warning() {
+    let scratch = init("");
+    let at = scratch.path();
+    let agent = || {
+        bundle(at, "localhost")
+            .manifest
+            .host
+            .servers
+            .remove(0)
+            .agent
+    };
+
+    succeed(
+        at,
+        r#"sed -i -E 's/^  db([-:])/  crm\1/; s/\[db\]/[crm]/; s/(cluster|returns|if_writer_of): db/\1: crm/; s/"db-/"crm-/' *.yaml
+           pointsman bundle"#,
+    );
+    assert_eq!(agent().as_deref(), Some("crm-us_1"));
+
+    let printed = succeed(
+        at,
+        r#"sed -i -E 's/^  crm-/  sales-/; s/"crm-/"sales-/' *.yaml; pointsman bundle"#,
+    );
+    assert_eq!(agent(), None);
+    assert!(
+        printed.err.contains("`sales-us_1`") && printed.err.contains("`crm-us`"),
+        "{printed}"
+    );
 }

@@ -8,6 +8,7 @@ mod machine;
 mod moved_server;
 mod passwords;
 mod programs;
+mod revisions;
 mod servers;
 mod site_name;
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 
-use pointsman_base::hex;
-use ring::digest;
 use tar::{Archive, Builder, EntryType, Header};
 
+use crate::checksum::sha256;
 use crate::manifest::Manifest;
 
 /// The size of the largest bundle, which may have geo databases.
@@ -44,11 +43,6 @@ pub enum DamagedBundle {
     Changed(String),
     #[error("its entry {0:?} is repeated, or is not in its manifest")]
     Unlisted(String),
-}
-
-/// The checksum of a file.
-pub fn sha256(content: &[u8]) -> String {
-    hex(digest::digest(&digest::SHA256, content).as_ref())
 }
 
 /// Whether a relative path names something inside its directory.
@@ -186,6 +180,7 @@ mod tests {
         let manifest = Manifest {
             installation: "0a1b".to_owned(),
             written_at: Timestamp::UNIX_EPOCH,
+            revision: None,
             host: HostPlan {
                 name: "fra1".to_owned(),
                 ..HostPlan::default()

@@ -80,12 +80,11 @@ fn plan_sites(inventory: &HostInventory, sites: &[&Config]) -> Result<Vec<HostPl
             ));
         }
 
-        let is_observer = config.observers.contains(name);
         hosts.push(HostPlan {
             name: name.clone(),
             addresses: addresses.clone(),
             site: Some(name.clone()),
-            is_witness: is_observer && config.observers.len() < sites.len(),
+            is_witness: config.is_witness(),
             api_port: config.listen.api.map(|it| it.port()),
             ..HostPlan::default()
         });
@@ -215,7 +214,8 @@ impl PlannedHosts {
             }
 
             let host = self.at(&address.host);
-            let agent = free_agent(config, host, region);
+            let agent = free_agent(config, host, &format!("{name}-{region}"))
+                .or_else(|| free_agent(config, host, &format!("db-{region}")));
             host.servers.push(ServerPart {
                 cluster: name.to_string(),
                 region: region.to_string(),
@@ -274,21 +274,29 @@ impl PlannedHosts {
     }
 }
 
-/// The first agent on this host that is named after the region, as `db-eu` or `db-eu_1` are, and
-/// has no server yet.
-fn free_agent(config: &Config, host: &HostPlan, region: &str) -> Option<String> {
-    let prefix = format!("db-{region}");
-    let mut candidates = config.agents.iter().filter(|(name, agent)| {
+/// The first agent on this host that has no server yet, and whose name is `prefix` with or without a
+/// suffix such as `_1`.
+fn free_agent(config: &Config, host: &HostPlan, prefix: &str) -> Option<String> {
+    let mut candidates = free_agents(config, host).filter(|name| {
+        let suffix = name.strip_prefix(prefix);
+        suffix.is_some_and(|it| it.is_empty() || it.starts_with('_'))
+    });
+    candidates.next().cloned()
+}
+
+/// The agents whose `url` names this host, and that belong to none of its servers.
+pub fn free_agents<'a>(config: &'a Config, host: &'a HostPlan) -> impl Iterator<Item = &'a String> {
+    let free = config.agents.iter().filter(|(name, agent)| {
         let Reached::Http { url, .. } = &agent.reached else {
             return false;
         };
+
         let is_here = HostPort::of_url(url).is_some_and(|it| host.addresses.contains(&it.host));
-        let suffix = name.strip_prefix(&prefix);
-        let is_taken = host
-            .servers
-            .iter()
-            .any(|it| it.agent.as_ref() == Some(name));
-        is_here && !is_taken && suffix.is_some_and(|it| it.is_empty() || it.starts_with('_'))
+        is_here
+            && host
+                .servers
+                .iter()
+                .all(|it| it.agent.as_ref() != Some(name))
     });
-    candidates.next().map(|(name, _)| name.clone())
+    free.map(|(name, _)| name)
 }

@@ -5,6 +5,7 @@
 //! for an archive that is complete, and whose paths all stay inside one directory.
 
 mod archive;
+mod checksum;
 mod contents;
 pub mod delegation;
 mod edits;
@@ -13,18 +14,21 @@ mod hosts;
 mod inventory;
 mod manifest;
 pub mod membership;
+mod revision;
 pub mod server_settings;
 
-pub use archive::{BUNDLE_BYTES_MAX, Bundle, DamagedBundle, is_inside, sha256};
+pub use archive::{BUNDLE_BYTES_MAX, Bundle, DamagedBundle, is_inside};
+pub use checksum::sha256;
 pub use contents::{Mention, files_of_host, mentions, without_secrets};
 pub use edits::{FileChange, with_block};
 pub use etcd_version::{EtcdVersion, UnsupportedStep};
-pub use hosts::{PlannedHosts, plan_hosts, self_hosted_database};
+pub use hosts::{PlannedHosts, free_agents, plan_hosts, self_hosted_database};
 pub use inventory::HostInventory;
 pub use manifest::{
     EtcdPart, FileReader, GuardPart, HostPlan, Manifest, PackedFile, SentinelPart, ServerPart,
     forget_identity, guard_identity, witness_user,
 };
+pub use revision::Revision;
 
 /// The names that the members of Pointsman's own etcd use. Paths are below /etc/pointsman, and
 /// those without an extension have a `.pem` and a `.key`.

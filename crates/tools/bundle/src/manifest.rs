@@ -6,6 +6,8 @@ use pointsman_base::Timestamp;
 use pointsman_config::HostPort;
 use serde::{Deserialize, Serialize};
 
+use crate::revision::Revision;
+
 /// The table of contents of a bundle.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Manifest {
@@ -13,6 +15,9 @@ pub struct Manifest {
     pub installation: String,
     /// When `pointsman bundle` has written it.
     pub written_at: Timestamp,
+    /// The state of the directory. Bundles of 0.3.1 and earlier have none.
+    #[serde(default)]
+    pub revision: Option<Revision>,
     /// The host that it is for.
     pub host: HostPlan,
     /// All other hosts.

@@ -55,6 +55,8 @@ pub struct InstallRequest {
     pub bundle: Option<PathBuf>,
     /// Also replaces files that were edited on this host.
     pub replace_edits: bool,
+    /// Also installs a bundle from an outdated directory that removes something.
+    pub allow_removals: bool,
     /// The hashes of changes to which the reload guard has objected.
     pub accept: Vec<String>,
     /// The name of this host, if it has none of the bundle's addresses.

@@ -1,4 +1,4 @@
-//! Reads a bundle, and refuses one that is not for this host.
+//! Reads a bundle, and refuses one that is outdated or not for this host.
 
 use std::fs::File;
 use std::io::{Read as _, stdin};
@@ -8,6 +8,7 @@ use pointsman_bundle::{BUNDLE_BYTES_MAX, Bundle, Manifest};
 use pointsman_scaffold::INVENTORY;
 
 use super::network::is_here;
+use super::plan::InstallPlan;
 use super::record::{InstallRecord, SAVED_BUNDLE};
 use crate::error::{FileOperation, Result, refusal};
 
@@ -81,4 +82,30 @@ pub(super) fn ensure_for_this_host(
         ));
     }
     Ok(())
+}
+
+/// Refuses a bundle from an outdated copy of the directory, if it would undo a colleague's work.
+pub(super) fn examine_removals(
+    plan: &mut InstallPlan<'_>,
+    new: &Manifest,
+    installed: &Manifest,
+    is_allowed: bool,
+) -> Result<()> {
+    let (Some(new), Some(installed)) = (&new.revision, &installed.revision) else {
+        return Ok(());
+    };
+    let removed = new.unintended_removals(installed).join(", ");
+    if removed.is_empty() {
+        return Ok(());
+    }
+
+    if is_allowed {
+        plan.note(format!("This bundle removes {removed}."));
+        return Ok(());
+    }
+    Err(refusal!(
+        "this bundle would remove {removed}. It is from a copy of the directory that lacks the \
+         changes of the installed bundle. Get those changes from whoever has made them, and run \
+         `pointsman bundle` again. If you do intend the removal, add --allow-removals"
+    ))
 }

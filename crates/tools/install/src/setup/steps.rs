@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use pointsman_bundle::{FileChange, HostPlan, SentinelPart, ServerPart};
+use pointsman_bundle::{FileChange, Manifest, SentinelPart, ServerPart};
 use pointsman_config::{ClusterKind, DatabaseOptions};
 
 use super::etcd::Member;
@@ -25,8 +25,8 @@ pub(super) struct Steps<'a> {
     local: &'a dyn LocalSite,
     member: Option<Member<'a>>,
     daemon: RunningDaemon,
-    /// This host in the bundle that was installed last.
-    earlier: Option<HostPlan>,
+    /// The bundle that was installed last.
+    earlier: Option<Manifest>,
 }
 
 impl<'a> Steps<'a> {
@@ -40,7 +40,7 @@ impl<'a> Steps<'a> {
 
         let saved = host.record().bundle.and_then(|_| source::read(None).ok());
         Ok(Self {
-            earlier: saved.map(|bundle| bundle.manifest.host),
+            earlier: saved.map(|bundle| bundle.manifest),
             host,
             local,
             member,
@@ -57,6 +57,9 @@ impl<'a> Steps<'a> {
         let own = host.plan();
         let mut plan = InstallPlan::default();
 
+        if let Some(earlier) = &self.earlier {
+            source::examine_removals(&mut plan, host.manifest(), earlier, given.allow_removals)?;
+        }
         host.program.plan(&mut plan);
         if own.site.is_some() {
             plan_user(&mut plan, SERVICE_USER)?;
@@ -78,7 +81,7 @@ impl<'a> Steps<'a> {
             );
         }
 
-        surplus::plan(&mut plan, host, self.earlier.as_ref())?;
+        surplus::plan(&mut plan, host, self.earlier.as_ref().map(|it| &it.host))?;
         self.plan_files(&mut plan, given, terminal)?;
         super::users::plan_announcements(&mut plan, host)?;
         for server in &own.servers {
