@@ -21,6 +21,7 @@ mod local_election;
 mod losses;
 mod managed_replication;
 mod many;
+mod monitor;
 mod needless;
 mod notes;
 mod operators;

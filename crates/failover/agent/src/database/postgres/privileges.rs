@@ -43,7 +43,9 @@ SELECT current_setting('server_version_num')::int AS version, rolsuper AS superu
                            AND NOT EXISTS (SELECT FROM pg_class AS own
                                             WHERE relnamespace = space.oid AND relname IN ('fence', 'fenced_role')
                                               AND NOT has_table_privilege(monitor.oid, own.oid, 'SELECT'))))
-           AS hides_fence
+           AS hides_fence,
+       EXISTS (SELECT FROM pg_roles AS monitor WHERE monitor.rolname = $3::text
+                  AND NOT pg_has_role(monitor.oid, 'pg_read_all_stats', 'USAGE')) AS hides_replication
   FROM pg_roles AS me WHERE rolname = session_user";
 
 impl Node {
@@ -69,6 +71,11 @@ impl Node {
             && is("hides_fence")
         {
             lacking.push(self.fence_is_hidden_from(monitor));
+        }
+        if let Some(monitor) = monitor
+            && is("hides_replication")
+        {
+            lacking.push(self.replication_is_hidden_from(monitor));
         }
         if is("superuser") {
             return Ok(lacking);
@@ -158,6 +165,17 @@ impl Node {
         }
 
         Ok(lacking)
+    }
+
+    fn replication_is_hidden_from(&self, monitor: &str) -> Defect {
+        let monitor = quoted(monitor);
+        let what = format!(
+            "{}: {monitor} may not read the state of replication, so the checks would miss commits \
+             that wait for a standby",
+            self.region()
+        );
+        Defect::new(Concern::Note, what)
+            .fix_on_writer(format!("GRANT pg_read_all_stats TO {monitor};"))
     }
 
     fn fence_is_hidden_from(&self, monitor: &str) -> Defect {

@@ -9,6 +9,7 @@ use pointsman_promotion::{FenceRecord, Notes, RejoinStage, execution_of};
 use pointsman_workflow::{Outcome, RetryAdvice};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::ToSql;
 
 use super::node::Node;
 use crate::database::task::{Task, stopped};
@@ -96,17 +97,35 @@ pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
         "SELECT to_regnamespace('pointsman') IS NOT NULL, to_regclass('pointsman.fence') IS NOT NULL,
                                 to_regclass('pointsman.fenced_role') IS NOT NULL,
                                 EXISTS (SELECT FROM pg_attribute
-                                         WHERE attrelid = to_regclass('pointsman.fence') AND attname = 'notes')";
-    let there = node.session.row(THERE, &[], task.statement());
+                                         WHERE attrelid = to_regclass('pointsman.fence') AND attname = 'notes'),
+                                (SELECT rolname::text FROM pg_roles WHERE rolname = $1::text)";
+    let monitor = task.op.application.monitor.as_deref();
+    let parameters: [&(dyn ToSql + Sync); _] = [&monitor];
+    let there = node.session.row(THERE, &parameters, task.statement());
     let (there, foreign) = tokio::try_join!(there, foreign_owner(node, task)).map_err(failed)?;
     if let Some(what) = foreign {
         return Err(not_applied(what, RetryAdvice::Never));
     }
 
+    // Checks that cannot read the record would take the fenced server for a second writer.
+    let monitor = there.get::<_, Option<&str>>(4).map(quoted);
+    let grant = |privilege: &str| match &monitor {
+        Some(monitor) => format!("; GRANT {privilege} TO {monitor}"),
+        None => String::new(),
+    };
     let creations = [
-        "CREATE SCHEMA pointsman".to_owned(),
-        format!("CREATE TABLE {FENCE_TABLE}"),
-        format!("CREATE TABLE {FENCED_ROLE_TABLE}"),
+        format!(
+            "CREATE SCHEMA pointsman{}",
+            grant("USAGE ON SCHEMA pointsman")
+        ),
+        format!(
+            "CREATE TABLE {FENCE_TABLE}{}",
+            grant("SELECT ON pointsman.fence")
+        ),
+        format!(
+            "CREATE TABLE {FENCED_ROLE_TABLE}{}",
+            grant("SELECT ON pointsman.fenced_role")
+        ),
     ];
     let missing: Vec<&str> = (0..creations.len())
         .filter(|n| !there.get::<_, bool>(*n))
