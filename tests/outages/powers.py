@@ -9,13 +9,14 @@ import manual
 from bundles import block, write_bundles
 from commands import expect
 from hosts import Host
-from installation import DIRECTORY, WORKSPACE, as_operator, edit, over_ssh, until_complete
+from installation import DIRECTORY, WORKSPACE, as_operator, edit, host_at, over_ssh, until_complete
 from lab import Lab
 from layouts import MONITOR, STANDBY, WRITER, Node
 from maintenance import until_protected
 from mariadb import Mariadb
 from postgresql import Postgresql
 from upgrades import PRESENT_PACKAGE
+from witness import limit_login, take_root_away
 
 AGENT_PORT = 8055
 # What no login of a witness may run, and the words with which the server refuses it.
@@ -148,16 +149,27 @@ def share_one_password(workstation: Host, directory: str) -> None:
     )
 
 
-def install_primary_last(lab: Lab, only: list[str] | None = None) -> None:
+def obstacles(lab: Lab) -> list[str]:
+    """MariaDB has one until its first restart."""
+    report = lab.leader().shell("pointsman workflow ready", check=False)
+    expect(f"a test of readiness:\n{report}", "tested" in report)
+    return [it.partition(" obstacle ")[2] for it in report.splitlines() if " obstacle " in it]
+
+
+def install_primary_last(lab: Lab, with_sites: bool = True) -> None:
     """The least convenient order. After each host, the sites must still inspect the database, and be ready."""
-    commands = write_bundles(lab)
-    for name in only or sorted(commands, key=lambda it: it == WRITER.name):
-        over_ssh(lab, commands[name])
+    before = obstacles(lab)
+    commands = {host_at(lab, it.split()[1]).node: it for it in write_bundles(lab).values()}
+    for node in sorted(commands, key=lambda it: it == WRITER):
+        if not with_sites and node in lab.layout.sites:
+            continue
+        over_ssh(lab, commands[node])
         until_complete(lab)
         for site in lab.sites:
             probed = site.shell(f"pointsman probe {WRITER.place.value} 2>&1", check=False)
-            expect(f"{site.node.name} to log in after the bundle of {name}:\n{probed}", "is the primary" in probed)
-        lab.leader().shell("pointsman workflow ready")
+            expect(f"{site.node.name} to log in after the bundle of {node.name}:\n{probed}", "is the primary" in probed)
+        after = obstacles(lab)
+        expect(f"no new obstacle after the bundle of {node.name}: {after}", after == before)
 
 
 def is_warned(lab: Lab) -> bool:
@@ -179,7 +191,7 @@ def divided(lab: Lab) -> Iterator[None]:
         as_operator(lab, "sh -e steps.sh")
 
     follow("cp db.password")
-    install_primary_last(lab, only=[STANDBY.name, WRITER.name])
+    install_primary_last(lab, with_sites=False)
 
     follow("> db.password.next")
     monitor, heartbeat = manual.code_block(lab.hosts[MONITOR], "manage-hosts", "monitor: {").strip().splitlines()
@@ -210,5 +222,7 @@ def divided_after_upgrade(lab: Lab) -> Iterator[None]:
         until_complete(lab)
     until_protected(lab)
 
+    take_root_away(lab)
+    limit_login(lab)
     with divided(lab):
         yield

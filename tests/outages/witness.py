@@ -10,14 +10,12 @@ from commands import expect, until
 from guards import until_guarded
 from hosts import Host
 from infrastructure import etcdctl
-from installation import DIRECTORY, WORKSPACE, edit, over_ssh, until_complete, with_bundle
+from installation import DIRECTORY, WORKSPACE, over_ssh, until_complete, with_bundle
 from lab import Lab
 from layouts import MONITOR
 from servers import server_process
 
 STATE = "/var/lib/pointsman-install"
-OBSERVES = "{mode: observe, listen: {dns: []}}"
-ANSWERS = "{mode: answer, listen: {dns: []}}"
 SECRET_FILES = ("*.password", "*.token", "*.secret", "*.key")
 
 
@@ -59,30 +57,17 @@ def limit_login(lab: Lab) -> None:
 
 
 def take_root_away(lab: Lab) -> None:
-    """A site that becomes a witness has the same logins as the witness of an earlier release."""
-    site, *_, witness = lab.sites
+    """Begins with the bundles of an earlier release, on hosts that have the present program."""
+    witness = lab.sites[-1]
     name = witness.node.name
-    edit(lab, "pointsman.yaml", {OBSERVES: ANSWERS})
-    for command in write_bundles(lab).values():
-        over_ssh(lab, command)
-    until_complete(lab)
-    lab.until_calm()
     powerful = {witness.read(f"{DIRECTORY}/{it}.key") for it in ["etcd/administrator", "etcd-client"]}
-    etcdctl(site, f"user delete witness/{name}")
 
-    edit(lab, "pointsman.yaml", {ANSWERS: OBSERVES})
     commands = write_bundles(lab)
     refusal = with_bundle(lab, witness, f"hosts/{name}.tar", "pointsman install --yes - 2>&1", check=False)
     expect(f"the witness to keep its login until etcd knows the new one: {refusal}", "Nothing was changed" in refusal)
 
-    own = commands.pop(name)
     for command in commands.values():
         over_ssh(lab, command)
-
-    # The reload guard objects to a site that stops serving.
-    objection = with_bundle(lab, witness, f"hosts/{name}.tar", "pointsman install --yes - 2>&1", check=False)
-    accepted = objection.partition("BUNDLE --accept ")[2].split()[0].strip("`.")
-    over_ssh(lab, own, f"--accept {accepted}")
     until_complete(lab)
     expect("no copy of the earlier keys", not powerful & private_keys(witness))
     etcdctl(witness, "endpoint health")
@@ -135,7 +120,7 @@ def search_for_secrets(lab: Lab, _: random.Random) -> None:
 @contextmanager
 def replaced(lab: Lab) -> Iterator[None]:
     before = server_process(lab)
-    for step in [take_root_away, limit_login, replace_host, leave_and_return]:
+    for step in [limit_login, replace_host, leave_and_return]:
         logging.info("witness: %s", step.__name__)
         step(lab)
         lab.until_calm()
