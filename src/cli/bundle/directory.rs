@@ -173,6 +173,29 @@ impl OperatorDirectory {
         }
     }
 
+    /// Warns of passwords with which the hosts could not log in.
+    pub fn warn_of_unusable_passwords(&self) {
+        let announced = |name: &str| format!("{name}{}", OtherPassword::Next.suffix());
+        for name in self
+            .secrets()
+            .into_iter()
+            .flat_map(|it| [announced(&it), it])
+        {
+            if fs::read(self.path.join(&name)).is_ok_and(|it| it.trim_ascii().is_empty()) {
+                complain(&format!(
+                    "warning: the secret {name} is empty. Write it, and repeat this command"
+                ));
+            }
+        }
+
+        if self.has(&announced(REJOIN_PASSWORD)) {
+            complain(&format!(
+                "warning: {} has no effect, because `install` cannot change that password. Delete the file",
+                announced(REJOIN_PASSWORD)
+            ));
+        }
+    }
+
     fn has(&self, name: &str) -> bool {
         self.path.join(name).is_file()
     }

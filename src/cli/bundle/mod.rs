@@ -168,6 +168,8 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
         .0;
     lost_guards::check(inventory, directory.config(), &path.join(BUNDLES)).map_err(Exit::No)?;
 
+    directory.warn_of_unusable_passwords();
+
     let authority = Authority::open(path, &inventory.installation, renews);
     let has_own_etcd = inventory.has_own_etcd();
     let mut console = None;

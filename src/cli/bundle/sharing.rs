@@ -16,7 +16,14 @@ const GITIGNORE: &str = ".gitignore";
 const HEADING: &str = "# Pointsman's secrets. Share these files in another way than through Git.\n";
 const STATEMENTS: &str = "create-user.sql";
 /// The ends of the names that `init` and the manual give to secrets.
-const SECRET_ENDINGS: [&str; 5] = [".key", ".password", ".password.next", ".secret", ".token"];
+const SECRET_ENDINGS: [&str; 6] = [
+    ".key",
+    ".password",
+    ".secret",
+    ".token",
+    ".next",
+    ".previous",
+];
 
 /// `configured`: the files that the configuration names as secrets. The bundles are written already,
 /// so a failure is only a warning.
@@ -51,10 +58,9 @@ fn patterns(configured: &BTreeSet<String>) -> Vec<String> {
         format!("/{STATEMENTS}"),
     ];
     patterns.extend(SECRET_ENDINGS.map(|it| format!("*{it}")));
-    for name in configured.iter().filter(|it| !has_secret_ending(it)) {
-        let name = escaped(name);
-        patterns.extend([format!("/{name}"), format!("/{name}.next")]);
-    }
+
+    let others = configured.iter().filter(|it| !has_secret_ending(it));
+    patterns.extend(others.map(|name| format!("/{}", escaped(name))));
     patterns
 }
 

@@ -479,7 +479,8 @@ fn git_takes_no_secret_and_a_secret_that_others_can_read_gets_a_warning() {
     edit(at, "pointsman.yaml", "on-call.secret", "'pager [eu]'");
     succeed(
         at,
-        "mv on-call.secret 'pager [eu]' && touch notes && pointsman bundle",
+        "mv on-call.secret 'pager [eu]' && touch notes && cp -p db.password agent-db-eu_1.token.next \
+         && pointsman bundle",
     );
 
     let private = "git add -A && git ls-files -z | xargs -0 -I NAME find NAME ! -perm -004";
@@ -545,4 +546,20 @@ fn an_agent_may_be_named_after_its_database_and_another_name_gets_a_warning() {
         printed.err.contains("`sales-us_1`") && printed.err.contains("`crm-us`"),
         "{printed}"
     );
+}
+
+#[test]
+fn a_password_that_cannot_work_gets_a_warning() {
+    let scratch = init("");
+    let printed = succeed(
+        scratch.path(),
+        "echo >db.password.next; echo new >rejoin.password.next; pointsman bundle",
+    );
+
+    for warning in [
+        "db.password.next is empty",
+        "rejoin.password.next has no effect",
+    ] {
+        assert!(printed.err.contains(warning), "{printed}");
+    }
 }
