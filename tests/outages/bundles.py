@@ -197,7 +197,7 @@ def refuse_bundles(lab: Lab) -> None:
     site.shell(f"mv /root/rejoin.yaml {DIRECTORY}")
 
     # A new listener needs a new process, which must not hide that the reload guard has refused the files.
-    hazard, listener = {"strict: true": "strict: false"}, {"\nlisten:\n": '\nlisten:\n  serving: "127.0.0.1:8056"\n'}
+    hazard, listener = {"strict: true": "strict: false"}, {'"0.0.0.0:8056"': '"0.0.0.0:8057"'}
     edit(lab, "pointsman.yaml", hazard | listener)
     write_bundles(lab)
     expect_no_change(lab, site, own, "--yes", "were restored")
