@@ -11,20 +11,27 @@ pointsman::system | pointsman::clusters | pointsman::promotions) ;;
 *) exec "$@" ;;
 esac
 
-readonly RUNNABLE_PER_CORE=2 SAMPLES=4
+readonly RUNNABLE_PER_CORE=2 USUAL_LOAD_PER_CORE=4
 # The wait counts towards the test's time limit, and another program may keep the machine busy for ever.
-readonly PATIENCE_IN_SECONDS=60
+readonly PATIENCE_IN_SECONDS=120
 cores=$(getconf _NPROCESSORS_ONLN)
 
 is_busy() {
-    local sum=0 sample threads
-    for ((sample = 0; sample < SAMPLES; sample++)); do
-        sleep 0.04
+    local load samples=3 sum=0 sample threads
+
+    # Even an overloaded machine has short lulls, so it is watched for longer.
+    read -r load _ </proc/loadavg
+    if ((${load%.*} >= USUAL_LOAD_PER_CORE * cores)); then
+        samples=40
+    fi
+
+    for ((sample = 0; sample < samples; sample++)); do
+        sleep 0.05
         read -r _ _ _ threads _ </proc/loadavg
         # This script is one of the runnable threads.
         sum=$((sum + ${threads%/*} - 1))
     done
-    ((sum > SAMPLES * RUNNABLE_PER_CORE * cores))
+    ((sum > samples * RUNNABLE_PER_CORE * cores))
 }
 
 # One test at a time, so that each sees the load of the one before it.
