@@ -68,14 +68,15 @@ async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approva
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer() {
     let pair = Pair::start();
-    gives_up_after(&pair.west, "12s");
+    gives_up_after(&pair.west, "17s");
     let op = unasked(pair.writer("west"), &pair.east);
     pair.east.pause();
 
-    // One attempt is too short to find that out, and says when to try again.
+    // One attempt is too short to find that out, and says when to try again. Its last third
+    // must have room for one more try at the silent writer, and for an inspection of the standby.
     let agents = Agents::new(Net::new());
     let short = Call {
-        timeout: Duration::from_secs(7),
+        timeout: Duration::from_secs(12),
         ..call(PROMOTE, op.clone())
     };
     let outcome = agents.perform(&short).await;
@@ -89,11 +90,11 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
     };
 
     assert!(
-        reason.contains("wal_receiver_timeout") && reason.contains("12s"),
+        reason.contains("wal_receiver_timeout") && reason.contains("17s"),
         "{reason}"
     );
     assert!(
-        after > Duration::from_secs(1) && after < Duration::from_secs(14),
+        after > Duration::from_secs(1) && after < Duration::from_secs(19),
         "{after:?}"
     );
     assert!(in_recovery(&pair.west));
