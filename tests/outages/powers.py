@@ -150,8 +150,8 @@ def share_one_password(workstation: Host, directory: str) -> None:
 
 
 def obstacles(lab: Lab) -> list[str]:
-    """MariaDB has one until its first restart."""
-    report = lab.leader().shell("pointsman workflow ready", check=False)
+    """PostgreSQL must have none. MariaDB has one until its first restart."""
+    report = lab.leader().shell("pointsman workflow ready", check=isinstance(lab.system, Postgresql))
     expect(f"a test of readiness:\n{report}", "tested" in report)
     return [it.partition(" obstacle ")[2] for it in report.splitlines() if " obstacle " in it]
 

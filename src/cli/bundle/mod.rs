@@ -35,7 +35,7 @@ use super::public_file::write_public;
 use super::text::{complain, print, print_json};
 
 /// The file with the history of the directory; see [`Revision`].
-const REVISIONS: &str = "revisions.txt";
+const REVISIONS: &str = "pointsman-revisions.txt";
 
 const INVENTORY_EXAMPLE: &str = "\
 For an installation that was set up by hand, write that file like this:

@@ -95,7 +95,7 @@ fn each_secret_reaches_only_the_hosts_that_use_it() {
     let open = "find . -mindepth 1 -perm /077 ! -name '*.yaml' ! -name '*.zone' ! -name '*.pem'";
     assert_eq!(
         succeed(at, &format!("{open} | LC_ALL=C sort")).out,
-        "./.gitignore\n./parent-records.txt\n./revisions.txt\n"
+        "./.gitignore\n./parent-records.txt\n./pointsman-revisions.txt\n"
     );
 }
 
@@ -487,7 +487,7 @@ fn git_takes_no_secret_and_a_secret_that_others_can_read_gets_a_warning() {
     assert_eq!(succeed(at, private).out, "");
     let taken = succeed(at, "git ls-files").out;
     for (name, is_taken) in [
-        ("revisions.txt", true),
+        ("pointsman-revisions.txt", true),
         ("hosts.yaml", true),
         ("notes", false),
     ] {

@@ -15,7 +15,9 @@ fn a_copy_that_has_never_had_a_service_removes_it_only_with_the_flag() {
     };
     install_edited(
         &machine,
-        &format!("mkdir ../outdated; cp pointsman.yaml revisions.txt ../outdated; {ADD_BLOG}"),
+        &format!(
+            "mkdir ../outdated; cp pointsman.yaml pointsman-revisions.txt ../outdated; {ADD_BLOG}"
+        ),
     );
 
     machine.succeed(&format!(
