@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, IsTerminal as _, stderr};
 use std::path::Path;
+use std::time::Duration;
 
 use pointsman_base::rounded_span;
 use pointsman_config::Config;
@@ -20,6 +21,9 @@ use super::exit::{Done, Exit};
 use super::text::{complain, print, print_json};
 use super::{change, client};
 
+/// The limit of `--wait`.
+const COMPLETES_WITHIN: Duration = Duration::from_secs(300);
+
 pub(super) fn run(common: &Common, given: &InstallArguments) -> Done {
     let operator = Operator {
         consent: given.consent,
@@ -31,16 +35,24 @@ pub(super) fn run(common: &Common, given: &InstallArguments) -> Done {
         return Ok(installer.resume()?);
     }
 
-    let outcome = installer.install(&InstallRequest {
+    let mut outcome = installer.install(&InstallRequest {
         bundle: given.bundle.clone(),
         replace_edits: given.replace_edits,
         allow_removals: given.allow_removals,
+        create_standby: given.create_standby,
         accept: given.accept.clone(),
         host: given.host.clone(),
         etcd_program: given.etcd_program.clone(),
         login: given.login.clone(),
         password_file: given.password_file.clone(),
     })?;
+    if let InstallOutcome::Applied(report) = &mut outcome
+        && given.wait
+        && report.failure.is_none()
+    {
+        await_background_steps(report);
+    }
+
     finish(common.output, outcome, |report| {
         let name = &report.host;
         if report.waiting.is_empty() {
@@ -51,6 +63,18 @@ pub(super) fn run(common: &Common, given: &InstallArguments) -> Done {
             )
         }
     })
+}
+
+fn await_background_steps(report: &mut InstallReport) {
+    let deadline = Clock.deadline(COMPLETES_WITHIN);
+    while let Some(steps) = WaitingSteps::read() {
+        if deadline.over() {
+            report.failure = Some(InstallError::Failed(describe_waiting(&steps)));
+            return;
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    report.waiting.clear();
 }
 
 pub(super) fn uninstall(common: &Common, consent: Consent) -> Done {

@@ -1,5 +1,6 @@
 """Hosts with a running systemd. Their disks are overlays of a shared image, in memory."""
 
+import itertools
 import os
 import re
 import shutil
@@ -12,6 +13,7 @@ from commands import StepError, run, until
 from layouts import RESOLVER, Node
 
 DISKS = Path("/run/disks")
+DISK_NUMBERS = itertools.count(1)
 CGROUPS = Path("/sys/fs/cgroup")
 SLOW_REQUEST = re.compile(r" etcd\[.*(apply request took too long|traceutil/)")
 ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin", "HOME=/root", "LANG=C.UTF-8"]
@@ -46,10 +48,22 @@ class Host:
         self._logs = logs / node.name
         self._logs.mkdir()
         self._group = CGROUPS / node.name
-        self._root = mount_overlay(image, DISKS / node.name)
-        self.write("/etc/hostname", f"{node.name}\n")
-        self.write("/etc/hosts", f"127.0.0.1 localhost {node.name}\n")
+        self._image = image
+        self._make_disk()
+
+    def _make_disk(self) -> None:
+        name = self.node.name
+        self._root = mount_overlay(self._image, DISKS / f"{name}-{next(DISK_NUMBERS)}")
+        self.write("/etc/hostname", f"{name}\n")
+        self.write("/etc/hosts", f"127.0.0.1 localhost {name}\n")
         self.write("/etc/resolv.conf", f"nameserver {RESOLVER.address}\n")
+
+    def replace(self) -> None:
+        """The host is lost, and a new one with only the packages takes its place."""
+        self.power_off()
+        (self._logs / "journal-of-lost-host.log").write_text(self.journal("short-precise"))
+        self._make_disk()
+        self.boot()
 
     def boot(self) -> None:
         network.attach(self.node)

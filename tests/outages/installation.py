@@ -14,7 +14,7 @@ from application import WEB_PORT
 from commands import StepError, until
 from hosts import Host
 from lab import HTTP_PORT, BaseLab, Lab
-from layouts import DATABASES, MONITOR, OFFICE, RESOLVER, SERVICE_NAME, WEB_SERVERS
+from layouts import DATABASES, MONITOR, OFFICE, RESOLVER, SERVICE_NAME, WEB_SERVERS, Node
 from pager import PAGER_PORT
 from protocols import PASSWORD
 
@@ -72,8 +72,10 @@ def install(lab: Lab, order: random.Random, adapt: Adaptation | None = None) -> 
         as_operator(lab, "pointsman bundle")
 
     installations = [step["command"] or "" for step in steps if step["host"]]
-    for command in order.sample(installations, len(installations)):
-        lab.system.follow_notes(over_ssh(lab, command)["notes"])
+    shuffled = order.sample(installations, len(installations))
+    for command in sorted(shuffled, key=lambda it: target_of(lab, it) in lab.system.empty_servers):
+        option = "--create-standby" if target_of(lab, command) in lab.system.empty_servers else ""
+        lab.system.follow_notes(over_ssh(lab, command, option)["notes"])
     until_complete(lab)
     for step in steps:
         if not step["host"]:
@@ -85,7 +87,8 @@ def init_options(lab: Lab) -> list[str]:
     system = lab.system
     options = [
         f"--name {SERVICE_NAME} --resolver {RESOLVER.address}",
-        f"--check http://shop.example.com:{WEB_PORT}/healthz --password-file admin.password",
+        f"--check http://shop.example.com:{WEB_PORT}/healthz",
+        "" if system.empty_servers else "--password-file admin.password",
         f"--channel http://{OFFICE.address}:{PAGER_PORT}/ --http 0.0.0.0:{HTTP_PORT} --failback {FAILBACK_TIME}",
         *(f"--region {node.place.value}={node.address}" for node in WEB_SERVERS),
         *(f"--database {it.place.value}={system.host_name(it)}:{system.session.port}" for it in system.servers),
@@ -115,7 +118,14 @@ def edit(lab: BaseLab, name: str, changes: dict[str, str]) -> None:
 
 
 def host_at(lab: BaseLab, address: str) -> Host:
+    if address in lab.renumbered:
+        return lab.hosts[lab.renumbered[address]]
     return next(host for node, host in lab.hosts.items() if address in (node.address, node.domain_name))
+
+
+def target_of(lab: BaseLab, printed: str) -> Node:
+    """The host of a printed command that begins with `ssh HOST`."""
+    return host_at(lab, printed.split()[1]).node
 
 
 def with_bundle(lab: BaseLab, host: Host, bundle: str, command: str, check: bool = True) -> str:

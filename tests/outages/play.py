@@ -20,6 +20,7 @@ import by_hand
 import front_proxies
 import history
 import infrastructure
+import lifecycle
 import maintenance
 import meeting
 import network
@@ -71,7 +72,7 @@ ROLES_TIME = 90
 # The events that move the writer to the other region and back.
 # What a failover leaves behind outlasts its fault, and is therefore an incident of its own.
 LEFT_BEHIND = (["lost_slots"], ["stale_replicas"])
-ROUND_TRIPS = (history.failback, maintenance.upgraded_and_rebooted)
+ROUND_TRIPS = (history.failback, maintenance.upgraded_and_rebooted, lifecycle.standbys_created)
 
 
 def errors_of(site: Host, commands: tuple[str, ...]) -> Iterator[str]:
@@ -107,6 +108,7 @@ class Play:
         self.system = self.lab.system
         self.logs = logs
         self.pager, self.clients, self.operator = Pager(), Clients(self.system), Operator(self.lab)
+        self.lab.ledger = self.clients.ledger
         self.web_servers = [
             WebServer(it, self.system, trial.health, self.lab.failing_web_servers) for it in WEB_SERVERS
         ]

@@ -35,6 +35,13 @@ ROLE_QUERY = """
     """
 
 
+def start_empty_cluster(host: Host) -> None:
+    """As the package does when it is installed."""
+    # A rejoin renames the data directory, which an overlay allows only for a directory that is not in the image.
+    host.shell("cd /var/lib/postgresql/15; cp -a main copy; rm -r main; mv copy main")
+    host.shell(f"systemctl enable --no-reload postgresql; systemctl start {POSTGRESQL_UNIT}")
+
+
 class Postgresql(System):
     name = "postgresql"
     session = PostgresqlSession
@@ -53,15 +60,17 @@ class Postgresql(System):
     durability_settings: tuple[str, ...] = ("fsync", "synchronous_commit", "synchronous_standby_names")
 
     def start(self) -> None:
-        in_parallel(self._configure, self.server_hosts)
+        in_parallel(self._configure, [it for it in self.server_hosts if it.node not in self.empty_servers])
         logins = f"""
             ALTER ROLE postgres PASSWORD '{PASSWORD}';
             CREATE ROLE replicator LOGIN REPLICATION PASSWORD '{PASSWORD}';
             """
-        # A rejoin renames the data directory, which an overlay allows only for a directory that is not in the image.
-        self.hosts[WRITER].shell("cd /var/lib/postgresql/15; cp -a main copy; rm -r main; mv copy main")
-        self.hosts[WRITER].shell(f"systemctl start {POSTGRESQL_UNIT}; {PSQL}", stdin=logins + SCHEMA)
-        self.start_standby(STANDBY, upstream=WRITER)
+        start_empty_cluster(self.hosts[WRITER])
+        self.hosts[WRITER].shell(PSQL, stdin=logins + SCHEMA)
+        if STANDBY in self.empty_servers:
+            start_empty_cluster(self.hosts[STANDBY])
+        else:
+            self.start_standby(STANDBY, upstream=WRITER)
 
     def _configure(self, host: Host) -> None:
         host.shell("systemctl enable --no-reload postgresql")
@@ -89,6 +98,25 @@ class Postgresql(System):
         is_writer, sender, synchronous, settings = json.loads(output)
         durability = {name: settings[name] for name in self.durability_settings}
         return Role(is_writer, self.name_of(sender or ""), frozenset(synchronous), durability)
+
+
+class PostgresqlByAddress(Postgresql):
+    """Pointsman's configuration has the addresses of the servers."""
+
+    def host_name(self, server: Node) -> str:
+        return server.address
+
+
+class PostgresqlAlone(PostgresqlByAddress):
+    """The second host has only Debian's empty cluster."""
+
+    empty_servers = (STANDBY,)
+
+    def init_options(self) -> list[str]:
+        return ["--offline --system postgres"]
+
+    def follow_notes(self, notes: list[str]) -> None:
+        super().follow_notes([note for note in notes if "keeps its own values" not in note])
 
 
 class PostgresqlPairs(Postgresql):

@@ -2,6 +2,7 @@
 
 import json
 import logging
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -9,7 +10,7 @@ import manual
 from bundles import block, write_bundles
 from commands import expect
 from hosts import Host
-from installation import DIRECTORY, WORKSPACE, as_operator, edit, host_at, over_ssh, until_complete
+from installation import DIRECTORY, WORKSPACE, as_operator, edit, over_ssh, target_of, until_complete
 from lab import Lab
 from layouts import MONITOR, STANDBY, WRITER, Node
 from maintenance import until_protected
@@ -159,7 +160,7 @@ def obstacles(lab: Lab) -> list[str]:
 def install_primary_last(lab: Lab, with_sites: bool = True) -> None:
     """The least convenient order. After each host, the sites must still inspect the database, and be ready."""
     before = obstacles(lab)
-    commands = {host_at(lab, it.split()[1]).node: it for it in write_bundles(lab).values()}
+    commands = {target_of(lab, it): it for it in write_bundles(lab).values()}
     for node in sorted(commands, key=lambda it: it == WRITER):
         if not with_sites and node in lab.layout.sites:
             continue
@@ -186,7 +187,7 @@ def divided(lab: Lab) -> Iterator[None]:
 
     def follow(containing: str) -> None:
         lines = block(lab, containing).splitlines()
-        script = "\n".join(it for it in lines if has_heartbeat or "heartbeat" not in it)
+        script = "\n".join(it for it in lines if has_heartbeat or not re.search("heartbeat|rejoin", it))
         lab.hosts[MONITOR].write(f"{WORKSPACE}/steps.sh", script)
         as_operator(lab, "sh -e steps.sh")
 

@@ -15,6 +15,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 import history
+import lifecycle
 import meeting
 import real_clients
 from commands import REPOSITORY, StepError, run
@@ -240,6 +241,8 @@ def main() -> None:
     if any(issubclass(it.scenario.system, LivedIn) for it in trials):
         # A trial has no route to the libraries' registries.
         real_clients.build_drivers()
+    if any(lifecycle.major_upgrade in it.events for it in trials):
+        lifecycle.fetch_new_version()
 
     started = time.monotonic()
     print(f"outages: {count} trials of seed {arguments.seed}, {arguments.parallel} at a time", file=sys.stderr)

@@ -10,6 +10,7 @@ import double_faults
 import faults
 import guards
 import history
+import lifecycle
 import maintenance
 import partitions
 import powers
@@ -28,7 +29,7 @@ from limits import STANDBY_REGION_STALL, STANDBY_STALL
 from lived_in import LivedIn
 from mariadb import DefaultMariadb, Mariadb
 from patroni_clusters import PatroniClusters
-from postgresql import Postgresql, PostgresqlPairs
+from postgresql import Postgresql, PostgresqlAlone, PostgresqlByAddress, PostgresqlPairs
 from postgresql_rpm import PostgresqlRpm, without_package_and_polkit
 from redis_sentinel import RedisSentinel
 from synchronous import PostgresqlFastFence, PostgresqlSynchronous
@@ -248,6 +249,21 @@ def of_powers(system: type[System]) -> list[Scenario]:
     ]
 
 
+def after_procedure(name: str, *events: history.Event) -> Scenario:
+    """A rare procedure of the manual on three hosts, and then a power cut."""
+    return Scenario(
+        name,
+        faults.writer_powered_off,
+        (Outcome.MOVE, None),
+        WRITER_IS_SILENT,
+        layouts=(Layout.THREE_HOSTS,),
+        health=(Health.WEB,),
+        after=events,
+        has_history=False,
+        is_sampled=False,
+    )
+
+
 def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
     interruption = Interruption(signal, is_cut)
     return Scenario(
@@ -292,6 +308,15 @@ POOLED_SWITCHOVER = replace(
     has_history=False,
     is_sampled=False,
     pauses_pgbouncer=True,
+)
+PASSWORDS_CHANGED = after_procedure("passwords-changed", history.failback, lifecycle.passwords_changed)
+INSTALLATION_REMOVED = replace(
+    after_procedure("installation-removed", history.failback),
+    fault=lifecycle.removed,
+    right=(Outcome.STAY, None),
+    cause=None,
+    interrupts=True,
+    is_clean=True,
 )
 WRITER_FROZEN = Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT, bound=FREEZE_BOUND)
 WRITER_KILLED = Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES)
@@ -562,6 +587,19 @@ SCENARIOS = [
         by_hand=True,
         has_history=False,
     ),
+    replace(after_procedure("standby-created", lifecycle.standbys_created), system=PostgresqlAlone),
+    after_procedure("major-upgrade", lifecycle.major_upgrade),
+    after_procedure("second-database", lifecycle.second_database),
+    replace(
+        after_procedure("addresses-changed", lifecycle.addresses_changed),
+        system=PostgresqlByAddress,
+        layouts=(Layout.TWO_DATA_CENTRES,),
+    ),
+    after_procedure("directory-recovered", lifecycle.directory_recovered),
+    PASSWORDS_CHANGED,
+    with_mariadb(PASSWORDS_CHANGED),
+    INSTALLATION_REMOVED,
+    with_mariadb(INSTALLATION_REMOVED),
     *of_powers(Postgresql),
     *of_powers(Mariadb),
     *of_powers(RedisSentinel),

@@ -43,6 +43,8 @@ class System(ABC):
     # Only the systems whose scenarios stop or restart a server have this.
     service: ClassVar[Service]
     servers: ClassVar[tuple[Node, ...]] = tuple(DATABASES.values())
+    # The servers that `install` must fill.
+    empty_servers: ClassVar[tuple[Node, ...]] = ()
     # Further hosts, for the votes of a system that elects its writer.
     voters: ClassVar[tuple[Node, ...]] = ()
     # Hosts that Pointsman does not know.

@@ -26,8 +26,8 @@ class SampleTest(unittest.TestCase):
     def test_four_consecutive_seeds_cover_all_trials(self) -> None:
         for first in range(20):
             played = {trial.name for seed in range(first, first + 4) for trial in default_run(seed)}
-            trials = [it for it in select(first, ["*"], None) if not it.scenario.pauses_pgbouncer]
-            self.assertEqual(played, {it.name for it in trials if it.scenario.system not in ON_REQUEST})
+            trials = [it for it in select(first, ["*"], None) if it.scenario.is_sampled]
+            self.assertEqual(played, {it.name for it in trials})
 
     def test_a_trial_can_be_repeated_by_its_name_and_layout(self) -> None:
         for trial in default_run(7):

@@ -256,11 +256,13 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     );
 
     until_guard_is_shown_as(&daemon, "active");
-    let predicted = daemon.run(&["what-if", "--lose", "eu", "--live"]).out;
-    assert!(
-        predicted.contains("Answers change for 1 service") && !predicted.contains("Without guards"),
-        "the prediction knows the daemon's guards: {predicted}"
-    );
+
+    // The restarts above can still show in the site's last checks, and in the guard's state.
+    until("a prediction that counts on the guard", PATIENCE, || {
+        let predicted = daemon.run(&["what-if", "--lose", "eu", "--live"]).out;
+        eprintln!("{predicted}");
+        predicted.contains("Answers change for 1 service") && !predicted.contains("Without guards")
+    });
 
     // The region is cut off, with an application that keeps writing there.
     let notes = Scratch::new("guard-notes");

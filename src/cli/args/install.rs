@@ -13,6 +13,16 @@ pub struct BundleArguments {
     /// renewed.
     #[arg(long)]
     pub renew: bool,
+    /// Prints the commands for all hosts, and not only for those whose bundle has changed.
+    #[arg(long)]
+    pub all: bool,
+    /// Restores the missing files of a lost directory from the hosts' bundles in hosts/recovered,
+    /// and replaces the CAs whose keys are missing.
+    #[arg(long)]
+    pub recover: bool,
+    /// Only records that all hosts have their bundles. It is the last of the printed commands.
+    #[arg(long, conflicts_with_all = ["renew", "all", "recover"])]
+    pub mark_installed: bool,
 }
 
 /// How a command that changes this host gets its approval.
@@ -40,6 +50,13 @@ pub struct InstallArguments {
     /// directory that has never had them.
     #[arg(long)]
     pub allow_removals: bool,
+    /// Makes this host's PostgreSQL server a standby, with a copy of the primary's data. The server
+    /// must be an empty cluster, or have lost its data directory.
+    #[arg(long)]
+    pub create_standby: bool,
+    /// Waits up to five minutes for the steps that need other hosts, and fails if one is left.
+    #[arg(long)]
+    pub wait: bool,
     /// Allows the change for which the reload guard has printed this hash. Can be repeated.
     #[arg(long, value_name = "HASH", value_delimiter = ',')]
     pub accept: Vec<String>,

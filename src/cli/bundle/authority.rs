@@ -47,6 +47,10 @@ impl Ca {
             Self::EtcdPeers => "etcd-peer-ca",
         }
     }
+
+    pub fn common_name(self, installation: &str) -> String {
+        format!("Pointsman {installation} {}", self.name())
+    }
 }
 
 /// Whom a certificate is for.
@@ -88,6 +92,24 @@ impl Authority {
         let certificate = self.parameters(ca)?.self_signed(&key).map_err(unmade)?;
         write_private(&self.file(ca, "key"), key.serialize_pem().as_bytes())?;
         write_private(&self.file(ca, "pem"), certificate.pem().as_bytes())
+    }
+
+    /// Whether the key and the certificate of a CA exist.
+    pub fn has(&self, ca: Ca) -> bool {
+        ["key", "pem"].iter().all(|it| self.file(ca, it).exists())
+    }
+
+    /// Moves what is left of the earlier CAs, and their certificates, into a subdirectory.
+    pub fn set_aside(&self) -> Result<(), String> {
+        let time = Clock.now().wall.strftime("%Y%m%dT%H%M%SZ");
+        let kept = self.directory.join(format!("until-{time}"));
+        let entries = fs::read_dir(&self.directory).into_iter().flatten();
+        for entry in Vec::from_iter(entries.flatten()) {
+            let moved = fs::create_dir_all(&kept)
+                .and_then(|()| fs::rename(entry.path(), kept.join(entry.file_name())));
+            moved.map_err(|why| format!("cannot move {}: {why}", entry.path().display()))?;
+        }
+        Ok(())
     }
 
     pub fn certificate_of(&self, ca: Ca) -> Result<String, String> {
@@ -146,7 +168,7 @@ impl Authority {
     }
 
     pub fn parameters(&self, ca: Ca) -> Result<CertificateParams, String> {
-        let name = format!("Pointsman {} {}", self.installation, ca.name());
+        let name = ca.common_name(&self.installation);
         let (mut parameters, _) = dated(&name, &[], CA_LIFETIME)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -161,7 +183,7 @@ impl Authority {
         fs::read_to_string(path).map_err(|why| {
             format!(
                 "cannot read {}: {why}. Restore {} from your backup, because the hosts trust only \
-                 its keys",
+                 its keys. Without a backup, run `pointsman bundle --recover`",
                 path.display(),
                 self.directory.display()
             )

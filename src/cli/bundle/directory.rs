@@ -6,11 +6,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use pointsman_base::{SecretRef, SourceText};
+use pointsman_base::{Diagnostics, SecretRef, SourceText};
 use pointsman_bundle::{
-    FileReader, HostPlan, Mention, ServerPart, files_of_host, mentions, without_secrets,
+    FileReader, HostPlan, Mention, ServerPart, files_of_host, mentions, self_hosted_database,
+    without_secrets,
 };
-use pointsman_config::{Config, literal_secrets, yaml};
+use pointsman_config::{Config, Reached, literal_secrets, yaml};
 use pointsman_decide::Setup;
 use pointsman_io::OtherPassword;
 use pointsman_scaffold::{
@@ -18,6 +19,7 @@ use pointsman_scaffold::{
 };
 use pointsman_sys::{self as sys, ConfigFile, ConfigFiles};
 
+use super::tokens;
 use crate::cli::args::CONFIG;
 use crate::cli::exit::Exit;
 use crate::cli::text::complain;
@@ -40,6 +42,8 @@ pub(super) struct OperatorDirectory {
     /// The values that name a file of the directory.
     mentions: Vec<Mention>,
     pub included_directories: Vec<String>,
+    /// Those of the first site. The others have mostly the same.
+    pub warnings: Diagnostics,
 }
 
 impl OperatorDirectory {
@@ -48,8 +52,11 @@ impl OperatorDirectory {
         let main = path.join(CONFIGURATION);
         let file = ConfigFile::read(&main)?;
         let mut sites = Vec::new();
+        let mut warnings = None;
         for site in &file.sites().listed {
-            sites.push(file.check_elsewhere(site)?.0);
+            let (setup, found) = file.check_elsewhere(site)?;
+            sites.push(setup);
+            warnings.get_or_insert(found);
         }
         if sites.is_empty() {
             sites.push(file.analyse(None)?);
@@ -62,11 +69,13 @@ impl OperatorDirectory {
             public: BTreeSet::new(),
             mentions: Vec::new(),
             included_directories: Vec::new(),
+            warnings: warnings.unwrap_or_default(),
         };
         sys::name_site(directory.config().site.name.clone());
         let read = ConfigFiles::find(&main).all();
         directory.public = read.iter().filter_map(|it| directory.name_of(it)).collect();
 
+        directory.create_tokens().map_err(Exit::Missing)?;
         directory.find_mentions().map_err(Exit::No)?;
         directory.ensure_secrets().map_err(Exit::Missing)?;
         Ok(directory)
@@ -161,6 +170,36 @@ impl OperatorDirectory {
         names.collect()
     }
 
+    /// Only for the agents that `install` sets up. Any other agent has a token already.
+    fn create_tokens(&self) -> Result<(), String> {
+        let config = self.config();
+        let mut prefixes = Vec::new();
+        for (id, cluster) in config.clusters.iter() {
+            if self_hosted_database(&cluster.kind).is_some() {
+                prefixes.push(format!("{}-", config.clusters.name(id)));
+            }
+        }
+
+        let mut tokens = BTreeSet::new();
+        for (name, agent) in &config.agents {
+            if let Reached::Http {
+                token: SecretRef::File(path),
+                ..
+            } = &agent.reached
+                && prefixes.iter().any(|it| name.starts_with(it))
+            {
+                tokens.extend(self.name_of(path));
+            }
+        }
+
+        let mut missing = self.secrets();
+        missing.retain(|name| !self.has(name));
+        if missing.is_empty() || !missing.is_subset(&tokens) {
+            return Ok(());
+        }
+        tokens::create_if_new(&self.path, &missing)
+    }
+
     /// A host would lose a secret that its new bundle lacks.
     fn ensure_secrets(&self) -> Result<(), String> {
         match self.secrets().into_iter().find(|name| !self.has(name)) {
@@ -179,6 +218,7 @@ impl OperatorDirectory {
         for name in self
             .secrets()
             .into_iter()
+            .chain([REJOIN_PASSWORD.to_owned()])
             .flat_map(|it| [announced(&it), it])
         {
             if fs::read(self.path.join(&name)).is_ok_and(|it| it.trim_ascii().is_empty()) {
@@ -186,13 +226,6 @@ impl OperatorDirectory {
                     "warning: the secret {name} is empty. Write it, and repeat this command"
                 ));
             }
-        }
-
-        if self.has(&announced(REJOIN_PASSWORD)) {
-            complain(&format!(
-                "warning: {} has no effect, because `install` cannot change that password. Delete the file",
-                announced(REJOIN_PASSWORD)
-            ));
         }
     }
 
@@ -211,11 +244,11 @@ impl OperatorDirectory {
             issued.contains_key(&certificate) || self.has(&certificate)
         };
         let mut readers = files_of_host(host, self.config(), &self.mentions, has_identity);
-        for (name, reader) in readers.clone() {
-            readers.insert(name + OtherPassword::Next.suffix(), reader);
-        }
         for (name, reader) in self.unnamed_files(host) {
             readers.entry(name).or_insert(reader);
+        }
+        for (name, reader) in readers.clone() {
+            readers.insert(name + OtherPassword::Next.suffix(), reader);
         }
         if host.site.is_some() {
             let each = self.public.iter();

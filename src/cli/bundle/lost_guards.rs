@@ -1,13 +1,13 @@
 //! Notices a `hosts.yaml` without the key `guards`. Its bundles would remove the guards from the
 //! database hosts.
 
-use std::fs;
 use std::path::Path;
 
-use pointsman_bundle::{Bundle, HostInventory, self_hosted_database};
+use pointsman_bundle::{HostInventory, self_hosted_database};
 use pointsman_config::Config;
 use pointsman_scaffold::INVENTORY;
 
+use super::rollout::bundles_in;
 use crate::cli::text::complain;
 
 const FIX: &str = "Add `guards: true`, or `guards: false` if the servers should have none";
@@ -41,11 +41,8 @@ fn could_have_guards(config: &Config) -> bool {
 }
 
 fn had_guards(bundles: &Path) -> bool {
-    let entries = fs::read_dir(bundles).into_iter().flatten().flatten();
-    let mut earlier = entries.filter_map(|it| Bundle::unpack(&fs::read(it.path()).ok()?).ok());
-
     // Each bundle describes all hosts.
-    earlier.next().is_some_and(|bundle| {
+    bundles_in(bundles).next().is_some_and(|bundle| {
         let mut servers = bundle.manifest.hosts().flat_map(|it| &it.servers);
         servers.any(|it| it.guard.is_some())
     })

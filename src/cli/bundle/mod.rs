@@ -2,16 +2,21 @@
 
 mod authority;
 mod certificates;
+mod commands;
 mod console_ca;
 mod directory;
 mod lost_guards;
+mod recovery;
+mod rollout;
 mod sharing;
+mod tokens;
+mod transition;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, absolute};
 use std::{fs, io};
 
-use pointsman_base::{Timestamp, plain_text};
+use pointsman_base::{Diagnostics, Timestamp, plain_text};
 use pointsman_bundle::{
     Bundle, FileReader, HostInventory, HostPlan, Manifest, PackedFile, Revision, free_agents,
     plan_hosts, self_hosted_database, sha256,
@@ -29,10 +34,13 @@ use self::authority::{AUTHORITY, Authority, Ca, write_private};
 use self::certificates::HostCertificates;
 use self::console_ca::ConsoleCa;
 use self::directory::{HostFile, OperatorDirectory};
+use self::recovery::RECOVERED;
+use self::rollout::Rollout;
+use self::transition::STEPS;
 use super::args::{BundleArguments, Common, Output};
 use super::exit::{Done, Exit};
 use super::public_file::write_public;
-use super::text::{complain, print, print_json};
+use super::text::{colour, complain, print, print_json};
 
 /// The file with the history of the directory; see [`Revision`].
 const REVISIONS: &str = "pointsman-revisions.txt";
@@ -48,6 +56,11 @@ For an installation that was set up by hand, write that file like this:
 /// The bundles that were written.
 pub(super) struct WrittenBundles {
     pub targets: Vec<BundleTarget>,
+    /// The hosts that are not known to have their bundle.
+    outdated: BTreeSet<String>,
+    /// The hosts first need the bundles of [`STEPS`].
+    changes_cas: bool,
+    warnings: Diagnostics,
     /// The earliest expiry of the certificates that were issued.
     certificates_end: Option<Timestamp>,
     /// The directory had no CA for the console, or one for other addresses.
@@ -66,6 +79,13 @@ impl WrittenBundles {
 pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
     let path = absolute(&arguments.directory)
         .map_err(|why| Exit::Missing(format!("{}: {why}", arguments.directory.display())))?;
+    if arguments.mark_installed {
+        return mark_installed(&path.join(BUNDLES), common.output);
+    }
+    if arguments.recover {
+        recover(&path)?;
+    }
+
     let inventory = read_inventory(&path)?;
     if arguments.renew && !inventory.issue_certificates {
         return Err(Exit::No(format!(
@@ -77,40 +97,61 @@ pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
     let written = write(&path, &inventory, arguments.renew)?;
     written.protect_secrets(&path);
 
-    if common.output == Output::Json {
-        let bundles = written.targets.iter();
-        let bundles =
-            bundles.map(|it| json!({"name": it.name, "host": it.address, "command": it.command()}));
-        print_json(&json!({
-            "bundles": Vec::from_iter(bundles),
-            "certificates_expire": written.certificates_end,
-            "new_console_ca": written.has_new_console_ca.then_some(Blueprint::CONSOLE_CA),
-        }));
-        return Ok(());
+    complain(&written.warnings.render(colour(true)));
+
+    match common.output {
+        Output::Json => print_json(&commands::as_json(&written, arguments.all)),
+        Output::Text => print(&commands::as_text(&written, arguments.all, &path)),
+    }
+    Ok(())
+}
+
+fn mark_installed(bundles: &Path, output: Output) -> Done {
+    let rollout = Rollout::of_bundles(bundles);
+    if rollout.is_empty() {
+        return Err(Exit::Missing(format!(
+            "{} has no bundles: run this command in the directory of `pointsman init`",
+            bundles.display()
+        )));
+    }
+    rollout.save().map_err(Exit::Missing)?;
+
+    // A change of the CAs is complete, and these bundles have the earlier keys.
+    for path in [RECOVERED, STEPS[0], STEPS[1]].map(|it| bundles.join(it)) {
+        if path.exists() {
+            fs::remove_dir_all(&path)
+                .map_err(|why| Exit::Missing(format!("cannot remove {}: {why}", path.display())))?;
+        }
     }
 
-    let mut text = format!(
-        "Wrote the bundles. Install them one at a time, from {}:\n\n",
-        path.display()
-    );
-    text.extend(
-        written
-            .targets
-            .iter()
-            .map(|it| format!("    {}\n", it.command())),
-    );
-    if let Some(ends) = written.certificates_end {
-        let date = ends.strftime("%Y-%m-%d");
-        text += &format!("\nTheir certificates are valid until {date}.\n");
+    match output {
+        Output::Json => print_json(&json!({"installed": true})),
+        Output::Text => print("All hosts have their bundles. Run `pointsman doctor` at a site.\n"),
     }
-    if written.has_new_console_ca {
-        text += &format!(
-            "\nThen import {} into your browser. It is valid only for the present addresses of the \
-             sites.\nIf the browser has {CA}, remove that, because it is valid for any website.\n",
-            Blueprint::CONSOLE_CA
-        );
+    Ok(())
+}
+
+fn recover(path: &Path) -> Done {
+    let restored = recovery::restore(path, REVISIONS).map_err(Exit::Missing)?;
+    if !restored.is_empty() {
+        complain(&format!("Restored {}.", restored.join(", ")));
     }
-    print(&text);
+
+    let inventory = read_inventory(path)?;
+    let authority = Authority::open(path, &inventory.installation, false);
+    let mut needed = cas_of(&inventory).into_iter();
+    if inventory.issue_certificates && !needed.all(|(ca, _)| authority.has(ca)) {
+        authority.set_aside().map_err(Exit::Missing)?;
+        create_cas(path, &inventory)?;
+        complain("Created new CAs, because the keys of the earlier ones are lost.");
+    }
+
+    if !path.join(CONSOLE_TOKEN).exists() {
+        complain(&format!(
+            "No host has {CONSOLE_TOKEN}. If you have lost it too, `pointsman api token` makes a new \
+             login."
+        ));
+    }
     Ok(())
 }
 
@@ -127,8 +168,21 @@ pub(super) fn created_names(has_own_etcd: bool) -> Vec<&'static str> {
 /// Creates the CAs and the first bundles of a new installation.
 pub(super) fn create(path: &Path) -> Result<WrittenBundles, Exit> {
     let inventory = read_inventory(path)?;
-    let authority = Authority::open(path, &inventory.installation, false);
+    create_cas(path, &inventory)?;
+    write(path, &inventory, false)
+}
 
+/// The CAs of an installation, each with the file that the configuration names for it.
+fn cas_of(inventory: &HostInventory) -> Vec<(Ca, Option<&'static str>)> {
+    let mut cas = vec![(Ca::Hosts, Some(CA))];
+    if inventory.has_own_etcd() {
+        cas.extend([(Ca::Etcd, Some(ETCD_CA)), (Ca::EtcdPeers, None)]);
+    }
+    cas
+}
+
+fn create_cas(path: &Path, inventory: &HostInventory) -> Done {
+    let authority = Authority::open(path, &inventory.installation, false);
     let create = |ca, public: Option<&str>| {
         authority.create(ca)?;
         match public {
@@ -136,13 +190,11 @@ pub(super) fn create(path: &Path) -> Result<WrittenBundles, Exit> {
             None => Ok(()),
         }
     };
-    create(Ca::Hosts, Some(CA)).map_err(Exit::Missing)?;
-    if inventory.has_own_etcd() {
-        create(Ca::Etcd, Some(ETCD_CA)).map_err(Exit::Missing)?;
-        create(Ca::EtcdPeers, None).map_err(Exit::Missing)?;
-    }
 
-    write(path, &inventory, false)
+    for (ca, public) in cas_of(inventory) {
+        create(ca, public).map_err(Exit::Missing)?;
+    }
+    Ok(())
 }
 
 fn read_inventory(directory: &Path) -> Result<HostInventory, Exit> {
@@ -189,8 +241,7 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
     let history = read_history(path).map_err(Exit::Missing)?;
     let revision = Revision::of(directory.config(), &history, Clock.now().wall);
 
-    // All bundles are packed before the first is written, so that an error leaves the earlier set.
-    let mut archives = BTreeMap::new();
+    let mut bundles = Vec::new();
     let mut certificates_end = None;
     for host in &hosts {
         let issued = match &console {
@@ -205,33 +256,51 @@ fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<Written
             .map_err(Exit::Missing)?;
         warn_of_shared_login(host, &files);
         warn_of_unused_agents(directory.config(), host);
-        let bundle = assemble(inventory, &directory, &revision, host, &hosts, files);
-        archives.insert(
-            format!("{}.tar", host.name),
-            pack(&bundle).map_err(Exit::No)?,
-        );
+        bundles.push(assemble(
+            inventory, &directory, &revision, host, &hosts, files,
+        ));
+    }
+
+    // All bundles are packed before the first is written, so that an error leaves the earlier set.
+    let archives = pack_all(&bundles).map_err(Exit::No)?;
+    let installed = recovery::installed_bundles(path).map_err(Exit::Missing)?;
+    let steps = pack_steps(&installed, &bundles).map_err(Exit::No)?;
+
+    let place = path.join(BUNDLES);
+    let mut rollout = Rollout::read(&place);
+    let manifests = bundles.iter().map(|it| &it.manifest);
+    let outdated = manifests.filter(|it| rollout.offer(it));
+    let outdated = outdated.map(|it| it.host.name.clone()).collect();
+    bundles.sort_by_key(|it| rollout.rank(&it.manifest));
+
+    if !rollout.is_empty() {
+        rollout.save().map_err(Exit::Missing)?;
     }
     write_beside(path, REVISIONS, &revision.history(), true).map_err(Exit::Missing)?;
-    replace_archives(&path.join(BUNDLES), &archives).map_err(Exit::Missing)?;
+    for (name, archives) in STEPS.iter().zip(&steps) {
+        replace_archives(&place.join(name), archives).map_err(Exit::Missing)?;
+    }
+    replace_archives(&place, &archives).map_err(Exit::Missing)?;
 
     let has_new_console_ca = match &console {
         Some(console) => publish_console_ca(path, console).map_err(Exit::Missing)?,
         None => false,
     };
 
-    // A witness can use etcd only once another site has given it its role.
-    let mut in_order = Vec::from_iter(&hosts);
-    in_order.sort_by_key(|host| (host.site.is_none(), host.is_witness));
-    let targets = in_order.into_iter().map(|host| BundleTarget {
+    let in_order = bundles.iter().map(|it| &it.manifest.host);
+    let targets = in_order.map(|host| BundleTarget {
         name: host.name.clone(),
         address: host.address().to_owned(),
         contents: host.describe(),
     });
     Ok(WrittenBundles {
         targets: targets.collect(),
+        outdated,
+        changes_cas: !steps.is_empty(),
         certificates_end,
         has_new_console_ca,
         secrets: directory.secrets(),
+        warnings: directory.warnings,
     })
 }
 
@@ -275,6 +344,7 @@ fn assemble(
         installation: inventory.installation.clone(),
         written_at: Clock.now().wall,
         revision: Some(revision.clone()),
+        is_transitional: false,
         host: host.clone(),
         others: all.iter().filter(|it| *it != host).cloned().collect(),
         files: listed.collect(),
@@ -287,6 +357,38 @@ fn assemble(
         manifest,
         contents: contents.collect(),
     }
+}
+
+/// The archives, by the names of their files.
+type Archives = BTreeMap<String, Vec<u8>>;
+
+fn pack_all(bundles: &[Bundle]) -> Result<Archives, String> {
+    let named = |it: &Bundle| Ok((format!("{}.tar", it.manifest.host.name), pack(it)?));
+    bundles.iter().map(named).collect()
+}
+
+/// The archives of each step towards new CAs; empty if the hosts keep theirs.
+fn pack_steps(installed: &[Bundle], bundles: &[Bundle]) -> Result<Vec<Archives>, String> {
+    let pairs = Vec::from_iter(bundles.iter().filter_map(|new| {
+        let is_same_host = |it: &&Bundle| it.manifest.host.name == new.manifest.host.name;
+        Some((installed.iter().find(is_same_host)?, new))
+    }));
+    if !pairs
+        .iter()
+        .any(|(old, new)| transition::changes_trust(old, new))
+    {
+        return Ok(Vec::new());
+    }
+    if pairs.len() < bundles.len() {
+        return Err(format!(
+            "the configuration has a host of which {BUNDLES}/{RECOVERED} has no bundle. Add new \
+             hosts only after the change of the CAs"
+        ));
+    }
+
+    let steps = pairs.iter().map(|(old, new)| transition::steps(old, new));
+    let (first, second): (Vec<_>, Vec<_>) = steps.map(<(Bundle, Bundle)>::from).unzip();
+    Ok(vec![pack_all(&first)?, pack_all(&second)?])
 }
 
 /// Reads the archive back, so that the operator gets the error instead of the host.
@@ -335,7 +437,7 @@ fn warn_of_unused_agents(config: &Config, host: &HostPlan) {
 }
 
 /// Also removes the bundles of hosts that are gone.
-fn replace_archives(directory: &Path, archives: &BTreeMap<String, Vec<u8>>) -> Result<(), String> {
+fn replace_archives(directory: &Path, archives: &Archives) -> Result<(), String> {
     for (name, archive) in archives {
         write_private(&directory.join(name), archive)?;
     }

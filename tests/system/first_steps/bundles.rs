@@ -551,15 +551,101 @@ fn an_agent_may_be_named_after_its_database_and_another_name_gets_a_warning() {
 #[test]
 fn a_password_that_cannot_work_gets_a_warning() {
     let scratch = init("");
-    let printed = succeed(
-        scratch.path(),
-        "echo >db.password.next; echo new >rejoin.password.next; pointsman bundle",
+    let printed = succeed(scratch.path(), "echo >db.password.next; pointsman bundle");
+    assert!(
+        printed.err.contains("db.password.next is empty"),
+        "{printed}"
+    );
+}
+
+/// The bundles in the commands that `bundle` prints, such as `fra1` or `step-1/fra1`.
+fn pasted(at: &Path, script: &str) -> Vec<String> {
+    let printed = succeed(at, script).out;
+    let bundles = printed.lines().filter_map(|line| {
+        let (_, file) = line.split_once("< hosts/")?;
+        Some(file.strip_suffix(".tar &&").unwrap().to_owned())
+    });
+    bundles.collect()
+}
+
+#[test]
+fn the_paste_has_the_hosts_that_may_lack_their_bundle_in_a_safe_order() {
+    let scratch = init("");
+    let at = scratch.path();
+    let after = |change: &str| pasted(at, &format!("{change}; pointsman bundle"));
+    assert_eq!(after(":"), HOSTS);
+    assert_eq!(after("pointsman bundle --mark-installed"), [""; 0]);
+
+    // The sites may have installed the edit, so they also need the bundle that undoes it.
+    assert_eq!(after("echo '# new' >>rejoin.yaml"), HOSTS[..3]);
+    assert_eq!(after("sed -i '$d' rejoin.yaml"), HOSTS[..3]);
+
+    let moved = after("sed -i 's/127.0.2.2/127.0.2.9/; s/127.0.1.1/127.0.1.9/' *.yaml");
+    assert_eq!(moved, ["nyc1", "fra1", "lon1", "localhost", "127.0.1.9"]);
+    assert_eq!(after(":"), moved);
+}
+
+#[test]
+fn only_a_new_agent_gets_a_new_token() {
+    let scratch = init("");
+    let at = scratch.path();
+
+    let lost = run(at, "mv agent-db-eu_1.token lost; pointsman bundle");
+    assert!(lost.err.contains("restore or create"), "{lost}");
+
+    edit(at, "pointsman.yaml", "agent-db-eu_1.token", "new.token");
+    succeed(at, "pointsman bundle");
+    let token = fs::read_to_string(at.join("new.token")).unwrap();
+    assert_eq!(holders_of(at, &token), ["fra1", "nyc1", "127.0.1.1"]);
+}
+
+#[test]
+fn a_lost_directory_is_recovered_and_each_step_trusts_the_certificates_of_its_neighbours() {
+    let scratch = init("");
+    let at = scratch.path();
+    let recovered = at.join("new");
+    succeed(
+        at,
+        "mkdir -p new/hosts/recovered; cp hosts/lon1.tar new/hosts/recovered",
     );
 
-    for warning in [
-        "db.password.next is empty",
-        "rejoin.password.next has no effect",
-    ] {
-        assert!(printed.err.contains(warning), "{printed}");
+    let refused = run(&recovered, "pointsman bundle --recover");
+    assert!(refused.err.contains("ssh localhost sudo cat"), "{refused}");
+
+    let steps = pasted(
+        &recovered,
+        "cp ../hosts/*.tar hosts/recovered; pointsman bundle --recover",
+    );
+    assert_eq!(steps.len(), 3 * HOSTS.len(), "{steps:?}");
+    assert_eq!(pasted(&recovered, "pointsman bundle"), steps);
+    succeed(
+        &recovered,
+        "for it in pointsman.yaml rejoin.yaml *.password *.token *.zone; do cmp $it ../$it || exit; done",
+    );
+    assert_eq!(
+        bundle(&recovered, "fra1").manifest.others,
+        bundle(at, "fra1").manifest.others
+    );
+
+    succeed(
+        &recovered,
+        "n=0; for step in recovered step-1 step-2 .; do
+             mkdir $n; tar xf hosts/$step/fra1.tar -C $n --strip-components=1; n=$((n + 1))
+         done",
+    );
+    for (trusting, showing) in [(0, 1), (1, 0), (1, 2), (2, 1), (2, 3), (3, 2), (3, 1)] {
+        let verified = run(
+            &recovered,
+            &format!(
+                "openssl verify -CAfile {trusting}/etcd-ca.pem {showing}/etcd-client.pem &&
+                 openssl verify -CAfile {trusting}/etcd/peer-ca.pem {showing}/etcd/peer.pem &&
+                 openssl verify -CAfile {trusting}/pointsman-ca.pem {showing}/api.pem"
+            ),
+        );
+        let is_earlier_ca = (trusting, showing) == (3, 1);
+        assert_eq!(verified.succeeded(), !is_earlier_ca, "{verified}");
     }
+
+    succeed(&recovered, "pointsman bundle --mark-installed");
+    assert_eq!(pasted(&recovered, "pointsman bundle --all"), HOSTS);
 }

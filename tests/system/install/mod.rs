@@ -11,6 +11,7 @@ mod programs;
 mod revisions;
 mod servers;
 mod site_name;
+mod standby;
 
 use self::machine::Machine;
 

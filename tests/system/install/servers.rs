@@ -18,6 +18,14 @@ fn mariadb_may_have_its_data_in_var_lib_mysql() {
     assert_eq!(work, "mysql 700");
     let repeated = machine.succeed("pointsman install --yes");
     assert!(repeated.contains("Nothing needs to change"), "{repeated}");
+
+    let read_only = machine.succeed(
+        "grep -r '^read_only = ON' /etc/mysql >&2
+         pointsman uninstall --yes >&2
+         systemctl restart db
+         mariadb -N -e 'SELECT @@read_only'",
+    );
+    assert_eq!(read_only, "0");
 }
 
 #[test]

@@ -181,6 +181,7 @@ mod tests {
             installation: "0a1b".to_owned(),
             written_at: Timestamp::UNIX_EPOCH,
             revision: None,
+            is_transitional: false,
             host: HostPlan {
                 name: "fra1".to_owned(),
                 ..HostPlan::default()

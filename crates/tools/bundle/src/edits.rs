@@ -59,6 +59,16 @@ pub fn with_block(text: &str, lines: &str, is_first: bool) -> Result<String, Str
     }
 }
 
+/// The text without the lines that [`with_block`] has put into it.
+pub(crate) fn without_block(text: &str) -> String {
+    let block = text.split_once(BEGIN.trim_end());
+    let parts = block.and_then(|(before, rest)| Some((before, rest.split_once(END.trim_end())?.1)));
+    parts.map_or_else(
+        || text.to_owned(),
+        |(before, after)| format!("{before}{after}"),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,6 +14,7 @@ mod hosts;
 mod inventory;
 mod manifest;
 pub mod membership;
+pub mod new_standby;
 mod revision;
 pub mod server_settings;
 

@@ -18,6 +18,9 @@ pub struct Manifest {
     /// The state of the directory. Bundles of 0.3.1 and earlier have none.
     #[serde(default)]
     pub revision: Option<Revision>,
+    /// It is for one step of a change of the CAs, in which the hosts trust the old and the new ones.
+    #[serde(default)]
+    pub is_transitional: bool,
     /// The host that it is for.
     pub host: HostPlan,
     /// All other hosts.

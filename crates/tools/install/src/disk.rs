@@ -11,11 +11,11 @@ use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read};
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 use pointsman_io::replace_file;
-use rustix::fs::{CWD, Mode, OFlags, fchmod, mkdirat, openat};
+use rustix::fs::{CWD, Mode, OFlags, RenameFlags, fchmod, mkdirat, openat, renameat_with};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
@@ -105,6 +105,49 @@ pub(crate) fn rename(path: &Path, new_name: &str) -> Result<()> {
     let (directory, name) = Directory::above(path, None)?;
     fs::rename(directory.entry(name), directory.entry(new_name.as_ref()))
         .map_err(FileOperation::Rename.failed_on(path))
+}
+
+/// Exchanges two directories of one file system. After an error or a power cut, both have moved or
+/// neither has.
+pub(crate) fn exchange(one: &Path, other: &Path) -> Result<()> {
+    let entry = |path| {
+        let (directory, name) = Directory::above(path, None)?;
+        Ok::<_, InstallError>((directory.entry(name), directory))
+    };
+    let (first, _first_parent) = entry(one)?;
+    let (second, _second_parent) = entry(other)?;
+
+    let exchanged = || {
+        renameat_with(CWD, &first, CWD, &second, RenameFlags::EXCHANGE)?;
+        File::open(first.with_file_name(""))?.sync_all()?;
+        File::open(second.with_file_name(""))?.sync_all()
+    };
+    exchanged().map_err(FileOperation::Rename.failed_on(one))
+}
+
+/// Copies a file, a link or a directory with its contents. It replaces what has the same name.
+pub(crate) fn copy_tree(from: &Path, to: &Path) -> Result<()> {
+    let unreadable = FileOperation::Read.failed_on(from);
+    let about = from.symlink_metadata().map_err(&unreadable)?;
+    let mode = about.permissions().mode() & 0o777;
+
+    if about.is_symlink() {
+        let target = fs::read_link(from).map_err(&unreadable)?;
+        remove_file(to)?;
+        let (directory, name) = Directory::above(to, None)?;
+        return symlink(target, directory.entry(name)).map_err(FileOperation::Write.failed_on(to));
+    }
+    if !about.is_dir() {
+        let content = File::open(from).map_err(&unreadable)?;
+        return write(to, FileAccess::with_mode(mode), content);
+    }
+
+    create_directory(to, mode)?;
+    for entry in from.read_dir().map_err(&unreadable)? {
+        let name = entry.map_err(&unreadable)?.file_name();
+        copy_tree(&from.join(&name), &to.join(&name))?;
+    }
+    Ok(())
 }
 
 /// Removes a file, if it exists.

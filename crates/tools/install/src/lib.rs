@@ -22,7 +22,7 @@
 //! | the directory of a Redis or Valkey configuration | gives it to the server's user, if it is root's and is named after the server |
 //! | the `work` directory of a MySQL or MariaDB agent, such as `/var/lib/mysql-pointsman` | creates it for the server's user, if that user cannot |
 //! | users | creates `pointsman` and `pointsman-etcd`, with `useradd` |
-//! | systemd | enables, starts, stops and disables Pointsman's units; `--force-primary` also starts the database |
+//! | systemd | enables, starts, stops and disables Pointsman's units; `--force-primary` and `--create-standby` also start the database, and the latter stops an empty one |
 //!
 //! As the owner of the file or the server. A copy named `FILE.before-pointsman-TIME` stays:
 //!
@@ -31,13 +31,15 @@
 //! | `pg_hba.conf` | one block between two comments |
 //! | MySQL's option file, or `zz-pointsman.cnf` in the directory that it includes | one block between two comments |
 //! | the agent's directory `work` | creates it |
+//! | `postgresql.auto.conf` | at `uninstall`, the paths in `primary_conninfo`, with copies of those files beside it |
+//! | the data directory, `postgresql.conf`, `pg_hba.conf` and `pg_ident.conf` of an empty cluster | with `--create-standby`, the primary's data, settings and rules |
 //!
 //! Through a server's protocol:
 //!
 //! | Server | Change |
 //! |---|---|
 //! | PostgreSQL | creates Pointsman's roles and grants; sets their announced passwords; `ALTER SYSTEM`; a reload |
-//! | MySQL, MariaDB | creates Pointsman's accounts, and sets their announced passwords; sets the timeout and the heartbeat of replication |
+//! | MySQL, MariaDB | creates Pointsman's accounts, and sets their announced passwords; sets the timeout, the heartbeat and the password of replication |
 //! | Redis, Valkey, Sentinel | creates Pointsman's users, and sets their announced passwords; changes settings, and has the server save them |
 //! | Pointsman's etcd | adds, promotes and removes this host's member, and that of a witness which has asked for it; at a witness, that request; users and roles; a guard's record |
 //! | the site on this host | a reload, or a handover to a new process |

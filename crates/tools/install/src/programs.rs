@@ -1,6 +1,6 @@
 //! Starts all programs. Root runs none that another user could have changed.
 
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -137,6 +137,40 @@ pub(crate) fn output_of(command: &mut Command, input: &str) -> Result<String> {
         status: output.status,
         output: text(&output.stdout),
         errors: text(&output.stderr),
+    })
+}
+
+/// Runs a long command, and gives each line of its standard error to `is_progress` at once. The
+/// lines for which that returns false become the message of a failure.
+pub(crate) fn run_with_progress(
+    command: &mut Command,
+    mut is_progress: impl FnMut(&str) -> bool,
+) -> Result<()> {
+    let program = PathBuf::from(command.get_program());
+    let unusable = FileOperation::Run.failed_on(program.clone());
+
+    command.current_dir("/").stdin(Stdio::null());
+    let started = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
+    let mut child = started.map_err(&unusable)?;
+
+    let mut errors = Vec::new();
+    let output = child.stderr.take().map(BufReader::new);
+    for line in output.into_iter().flat_map(|it| it.split(b'\n')) {
+        let line = String::from_utf8_lossy(&line.map_err(&unusable)?).into_owned();
+        if !is_progress(&line) {
+            errors.push(line);
+        }
+    }
+
+    let status = child.wait().map_err(&unusable)?;
+    if status.success() {
+        return Ok(());
+    }
+    Err(InstallError::Program {
+        program,
+        status,
+        output: String::new(),
+        errors: errors.join("\n"),
     })
 }
 

@@ -26,6 +26,16 @@ GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman;
 GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pointsman;
 ";
 
+/// Lets a new standby get the primary's rules for logins. Debian keeps them outside the data
+/// directory, where no role but a superuser may read.
+pub const ACCESS_FILES: &str = "\
+CREATE FUNCTION pointsman.access_files(OUT hba bytea, OUT ident bytea)  -- for a new standby
+  LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+  SELECT pg_read_binary_file(current_setting('hba_file')), pg_read_binary_file(current_setting('ident_file')) $$;
+REVOKE ALL ON FUNCTION pointsman.access_files() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION pointsman.access_files() TO pointsman;
+";
+
 const POSTGRES: &str = "\
 GRANT pg_monitor, pg_signal_backend TO pointsman;
 DO $$ BEGIN

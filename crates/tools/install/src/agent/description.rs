@@ -1,4 +1,5 @@
-//! Makes an agent's description follow its server to another data directory, unit or program.
+//! Makes an agent's description follow its server to another data directory, unit, program or
+//! address.
 //!
 //! Only those values are replaced, so that the operator's other settings and comments stay.
 
@@ -9,10 +10,10 @@ use std::path::{Path, PathBuf};
 use pointsman_agent::ServerProcess;
 use pointsman_base::SourceText;
 use pointsman_config::yaml::{self, Node, Value};
-use pointsman_config::{CopyMethod, DatabaseHost, HostProduct};
+use pointsman_config::{CopyMethod, DatabaseHost, HostPort, HostProduct};
 use pointsman_sys as sys;
 
-use super::local_server::{default_work, named_option_file};
+use super::local_server::{LocalServer, default_work, named_option_file};
 use super::restarts::{ServerRestarts, units_to_stop_and_start};
 use super::writable::unit_lacks_directory;
 use crate::error::{FileOperation, Result, refusal};
@@ -26,6 +27,7 @@ enum Correction {
     /// A key of the product, such as `data`.
     Product(&'static str, PathBuf),
     Work(PathBuf),
+    Address(HostPort),
     /// The units in the `systemctl` command of this key.
     Units(&'static str, Vec<String>),
 }
@@ -35,10 +37,16 @@ pub(super) fn path_of(directory: &Path, name: &str) -> PathBuf {
     directory.join(format!("agent-{name}.yaml"))
 }
 
+/// The description of an installed agent; `None` if there is none, or it is invalid.
+pub(crate) fn described_server(directory: &Path, name: &str) -> Option<DatabaseHost> {
+    let (described, _) = sys::load_database_host(&path_of(directory, name)).ok()?;
+    Some(described)
+}
+
 /// Whether an installed agent has another data directory, program or unit than this server, or may
 /// not write in all of its directories.
 pub(crate) fn manages_other_server(directory: &Path, name: &str, server: ServerProcess) -> bool {
-    let Ok((described, _)) = sys::load_database_host(&path_of(directory, name)) else {
+    let Some(described) = described_server(directory, name) else {
         return false;
     };
 
@@ -53,10 +61,13 @@ pub(crate) fn manages_other_server(directory: &Path, name: &str, server: ServerP
 pub(super) fn corrected(
     path: &Path,
     described: &DatabaseHost,
-    server: ServerProcess,
-    unit: Option<&str>,
+    local: &LocalServer<'_>,
 ) -> Result<Option<String>> {
-    let corrections = corrections(described, server, unit);
+    let server = local.process;
+    let mut corrections = corrections(described, server, local.unit.as_deref());
+    if described.server != *local.configured.address {
+        corrections.push(Correction::Address(local.configured.address.clone()));
+    }
     if corrections.is_empty() {
         return Ok(None);
     }
@@ -94,7 +105,7 @@ pub(super) fn corrected_work(described: &DatabaseHost, server: ServerProcess) ->
     let mut all = corrections(described, server, None).into_iter();
     let moved = all.find_map(|it| match it {
         Correction::Work(path) => Some(path),
-        Correction::Product(..) | Correction::Units(..) => None,
+        Correction::Product(..) | Correction::Address(_) | Correction::Units(..) => None,
     });
     moved.unwrap_or_else(|| described.work.clone())
 }
@@ -196,6 +207,7 @@ impl Correction {
     fn values(&self) -> Vec<String> {
         match self {
             Self::Product(_, path) | Self::Work(path) => vec![path.display().to_string()],
+            Self::Address(address) => vec![address.to_string()],
             Self::Units(_, units) => units.clone(),
         }
     }
@@ -208,6 +220,7 @@ impl Correction {
                 std::slice::from_ref(product.get(key)?)
             }
             Self::Work(_) => std::slice::from_ref(file.get("work")?),
+            Self::Address(_) => std::slice::from_ref(file.get("server")?),
             Self::Units(key, _) => match &file.get(key)?.value {
                 Value::List(words) => words.get(2..)?,
                 _ => return None,

@@ -12,11 +12,11 @@ use pointsman_base::{SecretRef, no_such};
 use pointsman_config::{Config, DatabaseHost, HostPort, Reached};
 use pointsman_sys as sys;
 
-use super::description;
 use super::local_server::{ConfiguredServer, LocalServer, default_work, has_other_port};
 use super::restarts::{ServerRestarts, systemctl_keys};
 use super::work::Creator;
 use super::writable::{read_write_paths, unit_stem};
+use super::{description, passfile};
 use crate::disk::{self, FileAccess, write_public};
 use crate::error::{FileOperation, InstallError, Result, failure, refusal};
 use crate::password::read_password;
@@ -94,6 +94,7 @@ pub(crate) fn examine_agent(
 }
 
 struct Installer<'a> {
+    config: &'a Config,
     given: &'a AgentRequest,
     /// The directory of the configuration.
     directory: PathBuf,
@@ -139,6 +140,7 @@ impl<'a> Installer<'a> {
         }
 
         Ok(Self {
+            config,
             given,
             directory,
             server,
@@ -180,12 +182,16 @@ impl<'a> Installer<'a> {
         }
 
         let (described, _) = sys::load_database_host(&path)?;
-        if described.server != *self.server.configured.address {
+
+        // An address that the configuration no longer has is the former one of this host.
+        let address = described.server.to_string();
+        if described.server != *self.server.configured.address
+            && ConfiguredServer::find(self.config, "", Some(&address)).is_ok()
+        {
             return Err(self.describes_other_server());
         }
 
-        let unit = self.server.unit.as_deref();
-        description::corrected(&path, &described, self.server.process, unit)?;
+        description::corrected(&path, &described, &self.server)?;
         Ok(Some(described))
     }
 
@@ -271,7 +277,6 @@ impl<'a> Installer<'a> {
         let LocalServer {
             configured,
             process,
-            unit,
             ..
         } = &self.server;
         let (described, _) = sys::load_database_host(path)?;
@@ -281,8 +286,7 @@ impl<'a> Installer<'a> {
         }
 
         let shown = path.display();
-        let Some(text) = description::corrected(path, &described, *process, unit.as_deref())?
-        else {
+        let Some(text) = description::corrected(path, &described, &self.server)? else {
             tell(&format!(
                 "keeping {shown}; delete it to have it written again\n"
             ));
@@ -304,23 +308,9 @@ impl<'a> Installer<'a> {
 
     fn write_passfile(&self) -> Result<PathBuf> {
         let password = self.password(&self.directory)?;
-        let [user, password] =
-            [&self.given.login, &password].map(|it| it.replace('\\', r"\\").replace(':', r"\:"));
-
-        let account = &self.server.account;
-        let access = FileAccess {
-            uid: Some(account.uid()),
-            gid: Some(account.gid()),
-            mode: 0o600,
-        };
-        let path = self
-            .directory
-            .join(format!("agent-{}.pgpass", self.given.name));
-        disk::write(
-            &path,
-            access,
-            format!("*:*:*:{user}:{password}\n").as_bytes(),
-        )?;
+        let path = passfile::path_of(&self.directory, &self.given.name);
+        let LocalServer { account, data, .. } = &self.server;
+        passfile::write(&path, account, data, &self.given.login, &password)?;
         Ok(path)
     }
 

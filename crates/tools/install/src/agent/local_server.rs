@@ -139,7 +139,7 @@ impl<'a> LocalServer<'a> {
             Some((options, tls)) => format!(
                 "postgres:\n  data: {data}\n  programs: {}\n  login: {}\n",
                 literal(self.program.parent().unwrap_or(&self.program)),
-                literal(login(options, tls, user, password))
+                literal(login_at_primary(options, tls, user, password).reveal())
             ),
             None if self.program.ends_with("mariadbd") => format!(
                 "mariadb:\n  data: {data}\n  program: {program}\n  options: {}\n  \
@@ -169,7 +169,7 @@ impl<'a> LocalServer<'a> {
 }
 
 /// The directory for saved and unfinished data.
-pub(super) fn default_work(data: &Path) -> PathBuf {
+pub(crate) fn default_work(data: &Path) -> PathBuf {
     format!("{}-pointsman", data.display()).into()
 }
 
@@ -244,7 +244,12 @@ fn running(configured: &ConfiguredServer<'_>, data: Option<&Path>) -> Result<Ser
 }
 
 /// The agent verifies the writer as the sites do.
-fn login(options: &PostgresOptions, tls: PostgresTls, user: &str, passfile: &Path) -> String {
+pub(crate) fn login_at_primary(
+    options: &PostgresOptions,
+    tls: PostgresTls,
+    user: &str,
+    passfile: &Path,
+) -> Conninfo {
     let mode = match tls {
         // `disable` is also the default in the configuration, and these connections carry all data.
         PostgresTls::Disable | PostgresTls::Allow | PostgresTls::Prefer => "prefer",
@@ -267,7 +272,7 @@ fn login(options: &PostgresOptions, tls: PostgresTls, user: &str, passfile: &Pat
         .with("user", user)
         .with("passfile", &passfile.to_string_lossy());
     match options.ca.as_deref().or(system) {
-        Some(ca) => login.with("sslrootcert", &ca.to_string_lossy()).reveal(),
-        None => login.reveal(),
+        Some(ca) => login.with("sslrootcert", &ca.to_string_lossy()),
+        None => login,
     }
 }

@@ -23,7 +23,7 @@ use super::host::{FILES, Host};
 use super::network::{is_open, listen_address};
 use super::plan::{Applied, Halt, InstallPlan};
 use super::system::{has_failed, is_enabled, is_running, unit_has, within, write_unit};
-use super::{etcd_delegation, etcd_predecessor, etcd_roles, etcd_witness};
+use super::{authorities, etcd_delegation, etcd_predecessor, etcd_roles, etcd_witness};
 use crate::disk::{self, write_public};
 use crate::error::{FileOperation, InstallError, Result, refusal};
 use crate::systemd::{quoted, systemctl};
@@ -641,7 +641,7 @@ impl<'a> Member<'a> {
         } else {
             "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION"
         };
-        format!(
+        let unit = format!(
             include_str!("etcd.service"),
             program = quoted(&self.program.path.to_string_lossy()),
             join = JOIN,
@@ -657,6 +657,7 @@ impl<'a> Member<'a> {
             peer_ca = format_args!("{FILES}/{PEER_CA}"),
             skip_address = skip_address,
             user = ETCD_USER,
-        )
+        );
+        unit + &authorities::comment_on_trust(self.host)
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! A run first examines the host and plans all changes, so that it can refuse before the first
 //! one. A change that needs another host waits, and a service completes it later. No change
-//! restarts a database or changes its role.
+//! restarts a database or changes its role, except that `--create-standby` replaces an empty one.
 
+mod authorities;
 mod etcd;
 mod etcd_cluster;
 mod etcd_delegation;
@@ -12,13 +13,17 @@ mod etcd_program;
 mod etcd_roles;
 mod etcd_witness;
 mod files;
+mod handback;
 mod host;
 mod mysql;
 mod mysql_client;
+mod mysql_replica;
 mod network;
 mod plan;
 mod postgres;
+mod postgres_grants;
 mod program;
+mod psql;
 mod record;
 mod redis;
 mod redis_files;
@@ -29,6 +34,7 @@ mod services;
 mod site;
 mod source;
 mod staging;
+mod standby;
 mod steps;
 mod surplus;
 mod system;
@@ -57,6 +63,8 @@ pub struct InstallRequest {
     pub replace_edits: bool,
     /// Also installs a bundle from an outdated directory that removes something.
     pub allow_removals: bool,
+    /// First makes an empty PostgreSQL server a standby.
+    pub create_standby: bool,
     /// The hashes of changes to which the reload guard has objected.
     pub accept: Vec<String>,
     /// The name of this host, if it has none of the bundle's addresses.
@@ -83,7 +91,7 @@ pub trait Terminal {
     /// Shows the progress of the steps that continue in the background.
     fn print(&self, text: &str);
 
-    /// Shows a failure after which the command continues.
+    /// Shows the progress of a long step, or a failure after which the command continues.
     fn complain(&self, text: &str);
 }
 
@@ -138,13 +146,66 @@ impl<'a> Installer<'a> {
                 )));
             }
         };
+        if source::is_past_step(&bundle.manifest, &record) {
+            return self.skip(&bundle.manifest.host.name);
+        }
         source::ensure_for_this_host(&bundle.manifest, &record, given.host.as_deref())
             .map_err(refused)?;
         keep_options(&mut record, given);
 
         let host = Host::new(bundle, record)?;
-        let name = &host.plan().name;
         let steps = Steps::new(&host, self.site).map_err(refused)?;
+        if !given.create_standby {
+            standby::refuse_empty_cluster(&host).map_err(refused)?;
+            return self.set_up(&host, &steps, given, refused);
+        }
+
+        // The other steps examine the running server, so they are planned once that is the standby.
+        let name = &host.plan().name;
+        let plan = standby::plan(&host, self.terminal).map_err(refused)?;
+        let mut planned = plan.report(name);
+        if planned.changes.is_empty() {
+            return self.set_up(&host, &steps, given, refused);
+        }
+        if !self.terminal.confirm(&planned)? {
+            let note = "The other changes can be shown once the standby runs.";
+            planned.notes.push(note.to_owned());
+            return Ok(InstallOutcome::Planned(planned));
+        }
+
+        let created = plan.apply(name);
+        if created.failure.is_some() {
+            return Ok(InstallOutcome::Applied(created));
+        }
+        let refused = |why: InstallError| why.followed_by("Only the standby was created.");
+        let mut outcome = self.set_up(&host, &steps, given, refused)?;
+        let (InstallOutcome::Planned(report) | InstallOutcome::Applied(report)) = &mut outcome;
+        report.changes.splice(0..0, created.changes);
+        report.notes.splice(0..0, created.notes);
+        Ok(outcome)
+    }
+
+    /// An interrupted change of the CAs is repeated from its first command.
+    fn skip(&self, host: &str) -> Result<InstallOutcome> {
+        let waiting = WaitingSteps::read().map(|it| it.reasons);
+        let report = InstallReport {
+            host: host.to_owned(),
+            waiting: waiting.unwrap_or_default(),
+            ..InstallReport::default()
+        };
+        self.terminal.confirm(&report)?;
+        Ok(InstallOutcome::Applied(report))
+    }
+
+    /// `refused` adds to an error of the plan what has been changed until then.
+    fn set_up<'h>(
+        &self,
+        host: &'h Host,
+        steps: &'h Steps<'h>,
+        given: &'h InstallRequest,
+        refused: fn(InstallError) -> InstallError,
+    ) -> Result<InstallOutcome> {
+        let name = &host.plan().name;
         let plan = steps.all(given, self.terminal).map_err(refused)?;
         let planned = plan.report(name);
         if !self.terminal.confirm(&planned)? {
@@ -154,12 +215,12 @@ impl<'a> Installer<'a> {
         let mut report = plan.apply(name);
         let waits = !report.waiting.is_empty();
         if report.failure.is_none() || waits {
-            let scheduled = resume::schedule(&host, &report.waiting);
+            let scheduled = resume::schedule(host, &report.waiting);
             report.failure = report.failure.or(scheduled.err());
         }
         if report.failure.is_none() {
-            report.failure = verify::own_services(&host, self.site, waits).err();
-            report.missing = verify::missing(&host);
+            report.failure = verify::own_services(host, self.site, waits).err();
+            report.missing = verify::missing(host);
         }
         Ok(InstallOutcome::Applied(report))
     }

@@ -29,7 +29,7 @@ log_slave_updates = ON
 # A promotion can wait this long.
 slave_net_timeout = 10
 ";
-const READ_ONLY: &str = "\
+pub(super) const READ_ONLY: &str = "\
 # From the next start on, only Pointsman lets the server accept writes.
 read_only = ON
 ";
@@ -98,6 +98,19 @@ pub(super) fn plan<'a>(
     preparation.plan_timeout(plan);
     preparation.note_the_rest(plan, options);
     Ok(())
+}
+
+/// The file for Pointsman's options. The file that is read last decides.
+pub(super) fn own_option_file(main: &Path) -> PathBuf {
+    let text = std::fs::read(main).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let mut included = text
+        .lines()
+        .filter_map(|it| it.trim().strip_prefix("!includedir"));
+
+    let directory = included.next_back().map(|it| PathBuf::from(it.trim()));
+    let directory = directory.filter(|it| it.is_dir());
+    directory.map_or(main.to_owned(), |it| it.join("zz-pointsman.cnf"))
 }
 
 impl<'a> Preparation<'a> {
@@ -230,16 +243,7 @@ impl<'a> Preparation<'a> {
             ));
         }
 
-        // The file that is read last decides.
-        let main_text = std::fs::read(main).unwrap_or_default();
-        let main_text = String::from_utf8_lossy(&main_text);
-        let mut included = main_text
-            .lines()
-            .filter_map(|it| it.trim().strip_prefix("!includedir"));
-        let directory = included.next_back().map(|it| PathBuf::from(it.trim()));
-        let directory = directory.filter(|it| it.is_dir());
-        let path = directory.map_or(main.to_owned(), |it| it.join("zz-pointsman.cnf"));
-
+        let path = own_option_file(main);
         let owner = UserAccount::of_directory(&path.with_file_name(""));
         let owner = owner.map_err(FileOperation::Read.failed_on(&path))?;
         let earlier = if path.exists() {

@@ -18,22 +18,14 @@ use pointsman_workflow::DatabaseOp;
 use super::host::{Host, reveal};
 use super::network::admitted_by;
 use super::plan::InstallPlan;
+use super::postgres_grants;
+use super::psql::Psql;
 use super::server::{
-    ADMINISTRATOR_HINT, account_of, administrators_password, ensure_replaceable, has_agents,
-    keep_copy, postgres_target, process_of, read_settings, replace,
+    ADMINISTRATOR_HINT, ensure_replaceable, has_agents, keep_copy, postgres_target, process_of,
+    read_settings,
 };
 use super::users::{OwnUsers, plan_new_passwords, with_new_password};
-use crate::account::UserAccount;
-use crate::agent::pid_file_line;
 use crate::error::{Result, failure, refusal};
-use crate::programs::{self, output_of};
-
-/// The superuser's settings. The search path keeps other roles from having their functions run in
-/// place of the built-in ones (CVE-2018-1058). The next four keep the verifiers of new roles, with
-/// which a weak password could be guessed, out of the server's log and statistics.
-const SESSION: &str = "-c search_path=pg_catalog,pg_temp -c log_statement=none \
-     -c log_min_error_statement=panic -c log_min_duration_statement=-1 \
-     -c pg_stat_statements.track=none -c statement_timeout=60s";
 
 const FACTS: &str = "
     SELECT name, setting FROM pg_settings WHERE name ~ '^(wal_|allow_alter_system$|data_checksums$|hba_file$|server_version_num$)'
@@ -42,79 +34,8 @@ const FACTS: &str = "
     UNION ALL SELECT 'role ' || rolname, left(coalesce(rolpassword, ''), 3) FROM pg_authid
         WHERE rolname LIKE 'pointsman%'";
 
-/// The view also has an `error` for a line that the server only warns about, such as `hostssl`
-/// without TLS. Such a line keeps its `type`.
-const RULE_ERRORS: &str = "
-    SELECT 'line ' || line_number || ': ' || error FROM pg_hba_file_rules
-        WHERE error IS NOT NULL AND type IS NULL";
-
 /// Patroni begins the files that it writes with a warning that has this text.
 const BY_PATRONI: &str = "overwritten by Patroni";
-
-/// A session as the administrator, over the server's local socket.
-struct Psql {
-    account: UserAccount,
-    program: PathBuf,
-    options: Vec<String>,
-    password: Option<String>,
-}
-
-impl Psql {
-    fn new(host: &Host, process: ServerProcess, database: &str) -> Result<Self> {
-        let line = |number| pid_file_line(process, number).filter(|it| !it.is_empty());
-        let directory = line(5).unwrap_or_else(|| "localhost".to_owned());
-        let port = line(4).ok_or_else(|| refusal!("cannot read the server's postmaster.pid"))?;
-
-        let mut options = vec![
-            format!("--host={directory}"),
-            format!("--port={port}"),
-            format!("--dbname={database}"),
-        ];
-        options.extend(
-            host.record()
-                .options
-                .login
-                .map(|user| format!("--username={user}")),
-        );
-
-        let beside = process.executable().map(|it| it.with_file_name("psql"));
-        let program = match beside.filter(|it| it.exists()) {
-            Some(program) => program,
-            None => programs::find("psql")?,
-        };
-        Ok(Self {
-            account: account_of(process)?,
-            program,
-            options,
-            password: administrators_password(host)?,
-        })
-    }
-
-    fn run(&self, statements: &str) -> Result<String> {
-        let mut psql = programs::command_as(&self.account, &self.program)?;
-        psql.env_clear()
-            .envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
-        psql.env("PGOPTIONS", SESSION)
-            .env("PGCONNECT_TIMEOUT", "10");
-        psql.envs(self.password.iter().map(|it| ("PGPASSWORD", it)));
-
-        // A verbose error would repeat the statement, with its verifier.
-        psql.args([
-            "-XqAtw",
-            "-F",
-            "\t",
-            "-v",
-            "ON_ERROR_STOP=1",
-            "-v",
-            "VERBOSITY=terse",
-        ]);
-        output_of(psql.args(&self.options), statements)
-    }
-
-    fn reload(&self) -> Result<()> {
-        self.run("SELECT pg_reload_conf()").map(drop)
-    }
-}
 
 struct Preparation<'a> {
     host: &'a Host,
@@ -134,25 +55,26 @@ pub(super) fn plan<'a>(
         .ok_or_else(|| refusal!("the configuration lacks this server"))?;
     let process = process_of(host, server)?;
     let psql = Psql::new(host, process, &target.database)?;
-    let facts = psql.run(FACTS).map_err(|why| {
+    let facts = psql.pairs(FACTS).map_err(|why| {
         why.during(format_args!("cannot ask {} as a superuser", server.address))
             .followed_by(ADMINISTRATOR_HINT)
     })?;
-    let facts = facts.lines().filter_map(|line| line.split_once('\t'));
 
     let preparation = Preparation {
         host,
         server,
         options,
         psql: Rc::new(psql),
-        facts: facts
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect(),
+        facts,
     };
 
     // A configuration that was written by hand may have users of its own.
     if target.user == USER && options.password.is_some() {
         preparation.plan_roles(plan)?;
+        if preparation.is_primary() {
+            let has_roles = !preparation.lacks_role(USER);
+            postgres_grants::plan(plan, host, server, &preparation.psql, has_roles)?;
+        }
         preparation.plan_passwords(plan)?;
         preparation.plan_rules(plan, target.tls)?;
     }
@@ -296,7 +218,7 @@ impl<'a> Preparation<'a> {
         }
 
         // The server would keep its old rules.
-        let errors = self.psql.run(RULE_ERRORS)?;
+        let errors = self.psql.rule_errors()?;
         if !errors.is_empty() {
             return Err(refusal!(
                 "{} has errors, so correct it first:\n{errors}",
@@ -310,16 +232,7 @@ impl<'a> Preparation<'a> {
             path.display()
         );
         plan.add(description, move || {
-            replace(&psql.account, &path, &text)?;
-
-            // A server whose file has an error keeps its old rules, and cannot start again.
-            let errors = psql.run(RULE_ERRORS).unwrap_or_else(|why| why.to_string());
-            if !errors.is_empty() {
-                replace(&psql.account, &path, &earlier)?;
-                return Err(
-                    failure!("the file would be invalid, and was restored: {errors}").into(),
-                );
-            }
+            psql.replace_rules(&path, &earlier, &text)?;
             Ok(psql.reload()?)
         });
         Ok(())

@@ -1,17 +1,20 @@
-//! Plans the removal of a host's services. Its files, data and database settings stay.
+//! Plans the removal of a host's services. Its files and its data stay.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use pointsman_agent::registered_guards;
 use pointsman_bundle::membership::can_leave;
-use pointsman_bundle::{EtcdPart, ServerPart};
+use pointsman_bundle::{EtcdPart, HostPlan, ServerPart};
+use pointsman_config::HostPort;
 
 use super::etcd::{ETCD_DATA, ETCD_UNIT, SERVED};
 use super::etcd_cluster::{self, as_administrator};
 use super::etcd_program::ETCD_COPY;
 use super::etcd_witness::ask_for_other_site;
+use super::handback;
 use super::host::{FILES, Host};
+use super::network::is_open;
 use super::plan::InstallPlan;
 use super::record::{SAVED_BUNDLE, STATE};
 use super::resume::RESUME_UNIT;
@@ -44,11 +47,13 @@ pub(super) fn plan(host: &Host) -> Result<InstallPlan<'_>> {
     for server in &own.servers {
         plan_guard_removal(&mut plan, host, server);
         plan_agent_removal(&mut plan, server);
+        handback::plan(&mut plan, host, server);
     }
 
     if let Some(site) = &own.site {
         consider_guards(&mut plan, host, site)?;
-        plan.add(format!("stop and disable the site {site}"), || {
+        let warning = consider_clients(&mut plan, host);
+        plan.add(format!("stop and disable the site {site}{warning}"), || {
             Ok(remove_site()?)
         });
     }
@@ -115,15 +120,43 @@ fn kept(host: &Host) -> String {
     kept.extend(own.site.iter().map(|_| "/var/lib/pointsman"));
     kept.extend(own.etcd.iter().map(|_| ETCD_DATA));
 
-    let mut text = format!(
+    format!(
         "These directories stay, and have secrets: {}",
         kept.join(" ")
-    );
-    if !own.servers.is_empty() {
-        text += "\nThe database keeps Pointsman's users and settings. A MySQL or MariaDB server \
-                 therefore starts read-only.";
+    )
+}
+
+/// Returns a warning if this is the last name server. A script sees that too late, so the last but
+/// one leaves a note.
+fn consider_clients(plan: &mut InstallPlan<'_>, host: &Host) -> String {
+    let Some(own) = host.config.listen.dns.first() else {
+        return String::new();
+    };
+
+    let port = own.port();
+    let serves = |other: &&HostPlan| {
+        let mut addresses = other.addresses.iter().cloned();
+        other.site.is_some()
+            && !other.is_witness
+            && addresses.any(|host| is_open(&HostPort { host, port }))
+    };
+    let zones = Vec::from_iter(host.config.zones.iter().map(|it| it.name.to_string())).join(", ");
+    let advice = "point your CNAME records at your servers, and wait for their TTL";
+
+    match Vec::from_iter(host.manifest().others.iter().filter(serves))[..] {
+        [] => format!(
+            "\nWARNING: no other name server answers, so clients lose every name in {zones}\n\
+             First {advice}."
+        ),
+        [last] => {
+            plan.note(format!(
+                "{} is now the only name server of {zones}\nBefore you uninstall it, {advice}.",
+                last.name
+            ));
+            String::new()
+        }
+        _ => String::new(),
     }
-    text
 }
 
 fn remove_site() -> Result<()> {

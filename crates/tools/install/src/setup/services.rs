@@ -253,8 +253,8 @@ pub(super) fn plan_guard<'a>(
     };
     let lease = cluster.guard_lease(DEFAULT_STOP_TIME);
     let input = format!(
-        "{guard:?} {store:?} {lease:?} {login:?} {:?}",
-        host.config.sites
+        "{guard:?} {store:?} {lease:?} {login:?} {:?} {}",
+        host.config.sites, server.address
     );
 
     // The paths of the staged files must not count as a change.

@@ -34,6 +34,16 @@ pub(super) fn read(path: Option<&Path>) -> Result<Bundle> {
     })
 }
 
+/// Whether the bundle is for a step of a change of the CAs that this host has completed.
+pub(super) fn is_past_step(manifest: &Manifest, record: &InstallRecord) -> bool {
+    record.bundle.as_ref().is_some_and(|installed| {
+        manifest.is_transitional
+            && installed.installation == manifest.installation
+            && installed.host == manifest.host.name
+            && installed.written_at > manifest.written_at
+    })
+}
+
 /// `confirmed`: the value of `--host`.
 pub(super) fn ensure_for_this_host(
     manifest: &Manifest,
@@ -48,8 +58,11 @@ pub(super) fn ensure_for_this_host(
         ));
     }
 
+    let has_address =
+        || confirmed.is_some() || manifest.host.addresses.iter().any(|it| is_here(it));
+
     let Some(installed) = &record.bundle else {
-        if confirmed.is_some() || manifest.host.addresses.iter().any(|it| is_here(it)) {
+        if has_address() {
             return Ok(());
         }
         return Err(refusal!(
@@ -67,7 +80,12 @@ pub(super) fn ensure_for_this_host(
             installed.host
         ));
     }
-    if installed.host != *name {
+
+    // A database host is named after its address, so a new address renames it.
+    let is_renamed = has_address()
+        && manifest.host.site.is_none()
+        && manifest.hosts().all(|it| it.name != installed.host);
+    if installed.host != *name && !is_renamed {
         return Err(refusal!(
             "this is the bundle of {name}, but this host is {}. If one host runs both, add \
              {address} to the site's addresses in {INVENTORY}, and run `pointsman bundle`",

@@ -14,7 +14,10 @@ use super::record::{AppliedBundle, SAVED_BUNDLE, STATE};
 use super::server::{account_of, process_of};
 use super::site::{self, LocalSite, RunningDaemon, SITE_UNIT};
 use super::system::plan_user;
-use super::{InstallRequest, Terminal, mysql, postgres, redis, services, source, surplus};
+use super::{
+    InstallRequest, Terminal, authorities, mysql, mysql_replica, postgres, redis, services, source,
+    surplus,
+};
 use crate::account::SERVICE_USER;
 use crate::disk;
 use crate::error::{FileOperation, Result, refusal};
@@ -60,6 +63,7 @@ impl<'a> Steps<'a> {
         if let Some(earlier) = &self.earlier {
             source::examine_removals(&mut plan, host.manifest(), earlier, given.allow_removals)?;
         }
+        authorities::ensure_members_admit(host)?;
         host.program.plan(&mut plan);
         if own.site.is_some() {
             plan_user(&mut plan, SERVICE_USER)?;
@@ -111,6 +115,7 @@ impl<'a> Steps<'a> {
             self.tolerate_later(plan, |plan| prepare_sentinel(plan, host, sentinel))?;
         }
         for server in &host.plan().servers {
+            self.tolerate_later(plan, |plan| mysql_replica::plan(plan, host, server))?;
             if let Some(guard) = &server.guard {
                 services::plan_guard(plan, host, server, guard)?;
             }

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use pointsman_base::SecretRef;
 use pointsman_config::{DatabaseOptions, HostPort};
 use pointsman_io::OtherPassword;
-use pointsman_scaffold::MONITOR_PASSWORD;
-use pointsman_scaffold::grants::{HEARTBEAT_USER, MONITOR_USER, USER};
+use pointsman_scaffold::grants::{HEARTBEAT_USER, MONITOR_USER, REJOIN_USER, USER};
+use pointsman_scaffold::{MONITOR_PASSWORD, REJOIN_PASSWORD};
 
 use super::host::{Host, reveal};
 use super::plan::InstallPlan;
@@ -42,6 +42,11 @@ impl OwnUser {
         next.exists().then_some(SecretRef::File(next))
     }
 
+    /// Whether an earlier bundle has announced the present password.
+    pub fn was_announced(&self, host: &Host, cluster: &str) -> Result<bool> {
+        Ok(host.is_set_up(&self.announcement(cluster), &reveal(&self.password)?))
+    }
+
     fn announcement(&self, cluster: &str) -> String {
         format!("next password of {} in {cluster}", self.name)
     }
@@ -56,6 +61,7 @@ pub(super) struct OwnUsers {
     pub workflows: Option<OwnUser>,
     pub monitor: Option<OwnUser>,
     pub heartbeat: Option<OwnUser>,
+    pub rejoin: Option<OwnUser>,
 }
 
 impl OwnUsers {
@@ -88,18 +94,32 @@ impl OwnUsers {
             ),
             None => None,
         };
+        let rejoin = match cluster.kind.database() {
+            Some(DatabaseOptions::Postgres(_) | DatabaseOptions::Mysql(_))
+                if workflows.is_some() =>
+            {
+                own(REJOIN_USER, REJOIN_USER, &host.secret_file(REJOIN_PASSWORD))
+            }
+            _ => None,
+        };
         let heartbeat = cluster.kind.heartbeat();
         Ok(Self {
             workflows,
             monitor,
+            rejoin,
             heartbeat: heartbeat.and_then(|it| own(HEARTBEAT_USER, &it.user, &it.password)),
         })
     }
 
-    fn all(&self) -> impl Iterator<Item = &OwnUser> {
-        [&self.workflows, &self.monitor, &self.heartbeat]
-            .into_iter()
-            .flatten()
+    pub fn all(&self) -> impl Iterator<Item = &OwnUser> {
+        [
+            &self.workflows,
+            &self.monitor,
+            &self.heartbeat,
+            &self.rejoin,
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 
@@ -134,9 +154,7 @@ pub(super) fn with_new_password(
     let mut users = Vec::new();
     for user in OwnUsers::of(host, cluster)?.all() {
         let password = reveal(&user.password)?;
-        if host.is_set_up(&user.announcement(cluster), &password)
-            && !host.is_set_up(&user.change(server), &password)
-        {
+        if user.was_announced(host, cluster)? && !host.is_set_up(&user.change(server), &password) {
             users.push(user.clone());
         }
     }

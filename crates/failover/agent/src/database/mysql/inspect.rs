@@ -43,8 +43,10 @@ pub(super) async fn defects(
 
     let settings = Settings::of(node, task).await?;
     if let Some(setting) = settings.not_followable() {
-        let what =
-            format!("{name}: no server could follow it: write `{setting}` into its configuration");
+        let what = format!(
+            "{name}: no server could follow it: write `{setting}` into its configuration, unless \
+             `pointsman install` has done that, and restart it"
+        );
         defects.push(Defect::new(Concern::Promotion, what.clone()));
         defects.push(Defect::new(Concern::Readiness, what));
     }
@@ -186,7 +188,8 @@ async fn readiness(
                 Concern::Readiness,
                 format!(
                     "{what}: write `read_only = ON` under [mysqld] in its configuration file; that \
-                     takes no restart"
+                     takes no restart. If `pointsman install` has written it, this finding ends \
+                     with the server's next restart"
                 ),
             ),
         });
