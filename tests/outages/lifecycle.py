@@ -3,6 +3,7 @@
 import json
 import logging
 import re
+import shlex
 import shutil
 import textwrap
 import time
@@ -29,7 +30,7 @@ from protocols import resolve
 from servers import accepts_commits
 
 SAVED_BUNDLE = "/var/lib/pointsman-install/bundle.tar"
-NEW_VERSION = Path("/var/cache/pointsman-tests/postgresql-18")
+NEW_VERSION = Path("/var/cache/pointsman-tests/postgresql-17")
 SECOND_PORT = 5433
 # The firewall rules of the hosts that have left an address. They last until the trial ends.
 ABANDONED = ExitStack()
@@ -41,8 +42,7 @@ def procedure(lab: Lab, containing: str) -> str:
 
 
 def run_as_operator(lab: Lab, script: str) -> None:
-    lab.hosts[MONITOR].write("/tmp/steps.sh", script)
-    as_operator(lab, "sh -e /tmp/steps.sh")
+    as_operator(lab, f"sh -ec {shlex.quote(script)}")
 
 
 def paste(lab: Lab, command: str = "pointsman bundle", empty: tuple[Node, ...] = ()) -> list[Report]:
@@ -54,13 +54,16 @@ def paste(lab: Lab, command: str = "pointsman bundle", empty: tuple[Node, ...] =
     return reports
 
 
-def until_ready(lab: Lab) -> None:
-    """The prediction for every loss must be a failover without an operator."""
+def predictions(lab: Lab, workflow: str = "") -> set[str]:
+    """What `workflow ready` predicts for the losses that one workflow covers, or any."""
+    tested = json.loads(lab.leader().shell(f"pointsman workflow ready {workflow} -o json", check=False))
+    return {it["result"] for each in tested for it in each.get("rehearsals", [])}
 
+
+def until_ready(lab: Lab) -> None:
     def is_ready() -> bool:
-        workflows = json.loads(lab.leader().shell("pointsman workflow ready -o json"))
-        results = {it["result"] for workflow in workflows for it in workflow.get("rehearsals", [])}
-        return results == {"recovers"}
+        lab.leader().shell("pointsman workflow ready")
+        return predictions(lab) == {"recovers"}
 
     until_protected(lab)
     until_guarded(lab)
@@ -114,7 +117,7 @@ def fetch_new_version() -> None:
     """A trial has no route to a registry."""
     if not (NEW_VERSION / "bin").exists():
         create = ["micromamba", "create", "-y", "-q", "--override-channels", "-c", "conda-forge"]
-        run(*create, "-p", NEW_VERSION, "postgresql=18", timeout=900)
+        run(*create, "-p", NEW_VERSION, "postgresql=17", timeout=900)
 
 
 def major_upgrade(lab: Lab, _: Random) -> None:
@@ -122,7 +125,7 @@ def major_upgrade(lab: Lab, _: Random) -> None:
     site, writer, standby = lab.sites[-1], lab.hosts[WRITER], lab.hosts[STANDBY]
     for host in [writer, standby]:
         shutil.copytree(NEW_VERSION, host.path(str(NEW_VERSION)), symlinks=True)
-        host.shell(f"ln -s {NEW_VERSION} /usr/lib/postgresql/18")
+        host.shell(f"ln -s {NEW_VERSION} /usr/lib/postgresql/17")
 
     site.shell(procedure(lab, "automation off"))
     upgrade = manual.edited(procedure(lab, "pg_upgradecluster"), {"16 main": "15 main"})
@@ -133,9 +136,8 @@ def major_upgrade(lab: Lab, _: Random) -> None:
 
     with uninterrupted(lab, "the upgrade of the standby"):
         site.shell(procedure(lab, "automation on"))
-        until_reported(lab, "pointsman status", "system identifier")
-        prediction = site.shell("pointsman workflow ready", check=False)
-        expect(f"no failover to the old version:\n{prediction}", "recovers unattended" not in prediction)
+        until_reported(lab, "pointsman status", "another system identifier")
+        until("a question instead of a failover", lambda: predictions(lab, "failover") == {"asks"}, interval=5)
 
         standby.shell(procedure(lab, "pg_createcluster --port"))
         until_complete(lab)
@@ -156,10 +158,11 @@ def second_database(lab: Lab, _: Random) -> None:
 
     with uninterrupted(lab, "the addition of a database"):
         eu, us = WEB_SERVERS
-        described = manual.edited(procedure(lab, "clusters:"), {"192.0.2.10": eu.address, "198.51.100.10": us.address})
+        names = {it.domain_name: lab.system.host_name(it) for it in lab.system.servers}
+        described = manual.edited(procedure(lab, "clusters:"), {"192.0.2.10": eu.address, "198.51.100.10": us.address} | names)
         lab.hosts[MONITOR].write(f"{WORKSPACE}/conf.d/crm.yaml", described)
         run_as_operator(lab, procedure(lab, "> crm-rejoin.yaml"))
-        agents = textwrap.indent(procedure(lab, "crm-eu-west_1:"), "  ")
+        agents = textwrap.indent(manual.edited(procedure(lab, "crm-eu-west_1:"), names), "  ")
         edit(lab, "pointsman.yaml", {"\n  db-eu-west_1:": f"\n{agents}  db-eu-west_1:"})
         paste(lab, empty=(STANDBY,))
         until_ready(lab)

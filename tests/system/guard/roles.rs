@@ -1,4 +1,4 @@
-//! A guard whose role in etcd was created by an earlier release.
+//! The roles in etcd change while guards and sites use them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_agent::{GuardSettings, GuardedServer};
 use pointsman_config::EtcdStore;
 use pointsman_guard::keys_of_sites;
-use pointsman_io::etcd::messages::Range;
+use pointsman_io::etcd::messages::{Operation, Range, Transaction};
 use pointsman_io::etcd::{Client, below};
 
 use super::{PATIENCE, Watcher};
@@ -84,4 +84,43 @@ async fn a_guard_works_without_the_permission_to_read_the_record_and_uses_it_onc
         &["--user=pointsman:points", "put", "/gtm/writers/db", "{}"],
     );
     assert!(!is_written);
+}
+
+/// etcd refuses the requests that are under way while any role changes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_by_certificate_keeps_writing_while_a_new_database_gets_its_roles() {
+    let etcd = Etcd::start_tls(1);
+    for user in ["root", "client"] {
+        assert!(etcd.ctl(0, &["user", "add", user, "--no-password"]).0);
+        assert!(etcd.ctl(0, &["user", "grant-role", user, "root"]).0);
+    }
+    assert!(etcd.ctl(0, &["auth", "enable"]).0);
+
+    let tls = etcd.tls().unwrap();
+    let [ca, cert, key] = [&tls.ca, &tls.client.0, &tls.client.1].map(|it| it.display());
+    let text = format!(
+        "store: {{embedded: {{path: state}}, etcd: {{endpoints: ['{}'], \
+         tls: {{ca: '{ca}', cert: '{cert}', key: '{key}'}}}}}}\nregions: {{east: {{}}}}\n",
+        etcd.url(0)
+    );
+    let store = config(&complete(&text)).store.etcd.clone().unwrap();
+    let client = Client::connect(&store).await.unwrap();
+
+    let grant = async {
+        for number in 0..10 {
+            let reads = keys_of_sites("/gtm/", true);
+            let user = format!("guard{number}");
+            client.ensure_user(&user, &reads, &[]).await.unwrap();
+        }
+    };
+    let write = async {
+        for _ in 0..100_000 {
+            let put = Operation::put("/gtm/key".to_owned(), String::new(), 0);
+            client.transact(Transaction::of([put])).await.unwrap();
+        }
+    };
+    tokio::select! {
+        () = grant => {}
+        () = write => panic!("the roles were not granted"),
+    }
 }

@@ -18,10 +18,11 @@ const LIMITS: [&str; 5] = [
     "max_worker_processes",
 ];
 /// The beginnings of the names of settings that describe one host, or one role of a server.
-const NOT_SHARED: [&str; 13] = [
+const NOT_SHARED: [&str; 14] = [
     "cluster_name",
     "config_file",
     "data_directory",
+    "dynamic_shared_memory_type",
     "external_pid_file",
     "hba_file",
     "ident_file",

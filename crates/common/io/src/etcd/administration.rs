@@ -259,7 +259,7 @@ impl Client {
     async fn tell(
         &self,
         method: &'static str,
-        request: impl Message + 'static,
+        request: impl Message + Clone + 'static,
     ) -> Result<(), EtcdError> {
         self.ask(method, request).await.map(|Nothing {}| ())
     }

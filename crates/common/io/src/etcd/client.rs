@@ -31,6 +31,8 @@ use crate::{Clock, Trust, read_secret};
 const AGAIN: Duration = Duration::from_millis(200);
 /// Largest answer that is read, in octets.
 const ANSWER_MAX: usize = 512 << 20;
+/// A new database needs about fifty changes of the roles in a row, and each can refuse a request.
+const REPEATS_MAX: usize = 60;
 
 /// What a login returns, and later requests present.
 pub(super) type LoginToken = MetadataValue<Ascii>;
@@ -286,7 +288,7 @@ impl Client {
 
     pub(super) async fn ask<Q, A>(&self, method: &'static str, question: Q) -> Result<A, EtcdError>
     where
-        Q: Message + 'static,
+        Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
         self.ask_within(method, question, REQUEST_WAIT).await
@@ -299,17 +301,31 @@ impl Client {
         wait: Duration,
     ) -> Result<A, EtcdError>
     where
-        Q: Message + 'static,
+        Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(ANSWER_MAX);
-        let request = self.request(question);
         let answer = async {
-            ready(&mut grpc).await?;
-            grpc.unary(request, path(method), ProstCodec::<Q, A>::default())
-                .await
+            let mut repeats = 0;
+            loop {
+                ready(&mut grpc).await?;
+                let request = self.request(question.clone());
+                let codec = ProstCodec::<Q, A>::default();
+                match grpc.unary(request, path(method), codec).await {
+                    Err(status) if repeats < REPEATS_MAX && self.may_repeat(&status) => {
+                        repeats += 1
+                    }
+                    answer => return answer,
+                }
+            }
         };
         limited(wait, answer).await.map(tonic::Response::into_inner)
+    }
+
+    /// A change of any user or role makes etcd refuse the requests that are under way, without
+    /// applying them. A token is outdated then, but a certificate logs in with each request.
+    fn may_repeat(&self, status: &Status) -> bool {
+        self.token.is_none() && status_error(status).kind() == EtcdErrorKind::LoginExpired
     }
 
     async fn stream<Q, A>(

@@ -157,7 +157,7 @@ impl<'a> Installer<'a> {
         let steps = Steps::new(&host, self.site).map_err(refused)?;
         if !given.create_standby {
             standby::refuse_empty_cluster(&host).map_err(refused)?;
-            return self.set_up(&host, &steps, given, refused);
+            return self.set_up(&host, &steps, given, false);
         }
 
         // The other steps examine the running server, so they are planned once that is the standby.
@@ -165,7 +165,7 @@ impl<'a> Installer<'a> {
         let plan = standby::plan(&host, self.terminal).map_err(refused)?;
         let mut planned = plan.report(name);
         if planned.changes.is_empty() {
-            return self.set_up(&host, &steps, given, refused);
+            return self.set_up(&host, &steps, given, false);
         }
         if !self.terminal.confirm(&planned)? {
             let note = "The other changes can be shown once the standby runs.";
@@ -177,8 +177,7 @@ impl<'a> Installer<'a> {
         if created.failure.is_some() {
             return Ok(InstallOutcome::Applied(created));
         }
-        let refused = |why: InstallError| why.followed_by("Only the standby was created.");
-        let mut outcome = self.set_up(&host, &steps, given, refused)?;
+        let mut outcome = self.set_up(&host, &steps, given, true)?;
         let (InstallOutcome::Planned(report) | InstallOutcome::Applied(report)) = &mut outcome;
         report.changes.splice(0..0, created.changes);
         report.notes.splice(0..0, created.notes);
@@ -197,18 +196,26 @@ impl<'a> Installer<'a> {
         Ok(InstallOutcome::Applied(report))
     }
 
-    /// `refused` adds to an error of the plan what has been changed until then.
+    /// `has_new_standby`: this command has already changed the host.
     fn set_up<'h>(
         &self,
         host: &'h Host,
         steps: &'h Steps<'h>,
         given: &'h InstallRequest,
-        refused: fn(InstallError) -> InstallError,
+        has_new_standby: bool,
     ) -> Result<InstallOutcome> {
         let name = &host.plan().name;
-        let plan = steps.all(given, self.terminal).map_err(refused)?;
+        let plan = steps.all(given, self.terminal).map_err(|why| {
+            if has_new_standby {
+                why.followed_by("Only the standby was created.")
+            } else {
+                why.before_any_change()
+            }
+        })?;
+
         let planned = plan.report(name);
-        if !self.terminal.confirm(&planned)? {
+        let has_nothing_to_add = has_new_standby && planned.changes.is_empty();
+        if !has_nothing_to_add && !self.terminal.confirm(&planned)? {
             return Ok(InstallOutcome::Planned(planned));
         }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use pointsman_agent::registered_guards;
+use pointsman_agent::{RegisteredGuard, registered_guards};
 use pointsman_bundle::membership::can_leave;
 use pointsman_bundle::{EtcdPart, HostPlan, ServerPart};
 use pointsman_config::HostPort;
@@ -190,10 +190,22 @@ fn consider_guards(plan: &mut InstallPlan<'_>, host: &Host, site: &String) -> Re
         Err(_) => Vec::new(),
     };
 
-    if guards.iter().any(|guard| guard.setup.sites.contains(site)) {
+    // The guards of this host are removed first.
+    let is_own = |guard: &RegisteredGuard| {
+        host.plan().servers.iter().any(|server| {
+            let has_name = server
+                .guard
+                .as_ref()
+                .is_some_and(|it| it.name == guard.name);
+            has_name && server.cluster == guard.cluster && server.region == guard.region
+        })
+    };
+    let mut others = guards.iter().filter(|it| !is_own(it));
+    if others.any(|guard| guard.setup.sites.contains(site)) {
         plan.note(format!(
-            "Guards still ask {site}, and would stop their primary while etcd is down. Remove the \
-             site from pointsman.yaml and hosts.yaml, and install new bundles on all other hosts."
+            "Guards still ask {site}, and would stop their primary while etcd is down. Unless \
+             you uninstall their hosts too, remove the site from pointsman.yaml and hosts.yaml, and \
+             install new bundles on all other hosts."
         ));
     }
     Ok(())

@@ -189,6 +189,16 @@ fn protection_by(
         return Finding::unprotected(Unprotected::Diverged, description);
     }
 
+    // Only PostgreSQL has an identifier, and Patroni may omit it.
+    let systems = [standby.system, writer_facts.system];
+    if standby.system != writer_facts.system && !systems.contains(&0) {
+        let description = format!(
+            "the standby in {name} has another system identifier than the primary in {source}, as \
+             after a major upgrade, so it needs a new copy"
+        );
+        return Finding::unprotected(Unprotected::NotStreaming, description);
+    }
+
     if !topology.follows(server, writer) {
         let description =
             format!("the standby in {name} does not stream from the primary in {source}");
