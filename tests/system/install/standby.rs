@@ -14,7 +14,7 @@ fn with_primary_elsewhere() -> Machine {
          ip address add 192.0.2.2/32 dev lo
          ip route replace local 192.0.2.2 dev lo table local src 192.0.2.1
          pg_createcluster {version} old --port 5433 -o listen_addresses='*' -o max_connections=120 \
-           -o shared_buffers=16MB -o work_mem=7MB -- --no-sync
+           -o shared_buffers=16MB -o work_mem=7MB -o app.tenant=acme -- --no-sync
          echo 'host shop app 192.0.2.0/24 trust' >>/etc/postgresql/{version}/old/pg_hba.conf
          systemctl start postgresql@{version}-old
          sql -p 5433 -c 'CREATE ROLE app LOGIN' -c 'CREATE DATABASE shop'
@@ -58,13 +58,24 @@ fn an_empty_cluster_becomes_a_standby_that_admits_the_application_and_outlives_u
         "{refused}"
     );
 
+    // Both servers are on one machine, so the primary's own files are in the way.
+    let refused = machine.run(&format!(
+        "{SQL}; sql -p 5432 -d template1 -c 'DROP TABLE mine'
+         install -d -o postgres /var/lib/postgresql/fast
+         sql -p 5433 -c \"CREATE TABLESPACE fast LOCATION '/var/lib/postgresql/fast'\"
+         {create}"
+    ));
+    assert!(refused.err.contains("is not empty here"), "{refused}");
+
     let created = machine.succeed(&format!(
-        "{SQL}; sql -p 5432 -d template1 -c 'DROP TABLE mine'; {create}"
+        "{SQL}; sql -p 5433 -c 'DROP TABLESPACE fast'; {create}"
     ));
     assert!(created.contains("shared_buffers = '16MB'"), "{created}");
     until_streaming(&machine);
-    let setting = machine.succeed("psql -At -h 192.0.2.1 -p 5432 -U app shop -c 'SHOW work_mem'");
-    assert_eq!(setting, "7MB");
+    let settings = machine.succeed(
+        "psql -At -h 192.0.2.1 -p 5432 -U app shop -c 'SHOW work_mem' -c 'SHOW app.tenant'",
+    );
+    assert_eq!(settings, "7MB\nacme");
     machine.succeed("test -f /var/lib/postgresql/*/new-pointsman/empty-cluster-*/PG_VERSION");
 
     let repeated = machine.succeed(&create);

@@ -277,7 +277,8 @@ impl Obstacle {
                 format!("pointsman probe {region}"),
             )),
             Self::Heartbeat { .. } => incident.offer(IncidentChoice::with_command(
-                "Repair the heartbeat. To find the cause:",
+                "Repair the heartbeat. If its login is refused, give its role the password in \
+                 `heartbeat.password`. For other causes:",
                 "pointsman doctor",
             )),
             Self::SlowPromotion {

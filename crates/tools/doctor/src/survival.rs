@@ -84,7 +84,8 @@ fn of_workflows(rehearsals: &Rehearsals) -> impl Iterator<Item = Diagnosis> {
                 Warning,
                 Kind::NeedsApproval,
                 "make sure that `channels` or an alert pages somebody. To promote unattended, run \
-                 `pointsman guard` at the database servers; new guards count within a minute",
+                 `pointsman guard` at the database servers; new guards count within a minute. If they \
+                 run already, `pointsman doctor` on those hosts shows what they wait for",
             ),
             Survival::Unknown => (Note, Kind::NotChecked, repair),
             Survival::Fails if rehearsal.by_design && rehearsal.lost.writer_of.is_some() => {

@@ -26,12 +26,14 @@ GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman;
 GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pointsman;
 ";
 
-/// Lets a new standby get the primary's rules for logins. Debian keeps them outside the data
-/// directory, where no role but a superuser may read.
+/// Lets a new standby get the primary's rules for logins, and the settings that `pg_settings` omits,
+/// such as `app.tenant`. Debian keeps them outside the data directory, where no role but a superuser
+/// may read.
 pub const ACCESS_FILES: &str = "\
-CREATE FUNCTION pointsman.access_files(OUT hba bytea, OUT ident bytea)  -- for a new standby
+CREATE FUNCTION pointsman.access_files(OUT hba bytea, OUT ident bytea, OUT custom_settings text)  -- for a new standby
   LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-  SELECT pg_read_binary_file(current_setting('hba_file')), pg_read_binary_file(current_setting('ident_file')) $$;
+  SELECT pg_read_binary_file(current_setting('hba_file')), pg_read_binary_file(current_setting('ident_file')),
+    (SELECT json_object_agg(lower(name), setting)::text FROM pg_file_settings WHERE applied AND name LIKE '%.%') $$;
 REVOKE ALL ON FUNCTION pointsman.access_files() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pointsman.access_files() TO pointsman;
 ";

@@ -54,7 +54,8 @@ pub(super) fn ensure_members_admit(host: &Host) -> Result<()> {
                 return Err(refusal!(
                     "this bundle changes the CAs, and with its certificates this host could not use \
                      the etcd member at {}: {why}\nAll members must run. Paste all commands that \
-                     `pointsman bundle` prints, from the first one",
+                     `pointsman bundle` prints, from the first one. If you have not changed the CAs, \
+                     the bundle is from an outdated copy of the directory",
                     endpoint.url
                 ));
             }

@@ -85,7 +85,8 @@ fn note_postgres_statements(
             text += "  ALTER SYSTEM RESET synchronous_standby_names;\n";
         }
         text += "  ALTER SYSTEM RESET wal_receiver_timeout;\n  \
-                 ALTER SYSTEM RESET wal_retrieve_retry_interval;\n  SELECT pg_reload_conf();\n";
+                 ALTER SYSTEM RESET wal_retrieve_retry_interval;\n  SELECT pg_reload_conf();\n\
+                 A server that `--create-standby` has filled also has these settings in postgresql.conf.\n";
     }
 
     text += "Delete the block `pointsman install` from each pg_hba.conf";

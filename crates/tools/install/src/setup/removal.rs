@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use pointsman_agent::{RegisteredGuard, registered_guards};
 use pointsman_bundle::membership::can_leave;
@@ -20,15 +21,17 @@ use super::record::{SAVED_BUNDLE, STATE};
 use super::resume::RESUME_UNIT;
 use super::services::agent_unit;
 use super::site::{SITE_DROP_IN, SITE_UNIT, WRITTEN_UNIT};
-use super::system::{is_running, remove_unit};
+use super::system::{is_running, remove_unit, within};
 use super::waiting::WaitingSteps;
-use crate::agent::ServerRestarts;
+use crate::agent::{ServerRestarts, described_server};
 use crate::disk;
 use crate::error::{InstallError, Result, refusal};
 use crate::guard::unit_name;
 use crate::systemd::{DIRECTORY, systemctl};
 
 const NO_FILES: &[PathBuf] = &[];
+/// etcd refuses a removal for five seconds after a member has connected or a leader has changed.
+const SETTLES_WITHIN: Duration = Duration::from_secs(15);
 
 fn exists(unit: &str) -> bool {
     Path::new(DIRECTORY).join(unit).exists()
@@ -116,14 +119,34 @@ pub(super) fn plan_agent_removal<'a>(plan: &mut InstallPlan<'a>, server: &'a Ser
 
 fn kept(host: &Host) -> String {
     let own = host.plan();
-    let mut kept = vec![FILES, STATE];
-    kept.extend(own.site.iter().map(|_| "/var/lib/pointsman"));
-    kept.extend(own.etcd.iter().map(|_| ETCD_DATA));
+    let mut kept = vec![PathBuf::from(FILES), PathBuf::from(STATE)];
 
-    format!(
-        "These directories stay, and have secrets: {}",
-        kept.join(" ")
-    )
+    // With `DynamicUser`, this name is only a link, and deleting it would leave the state.
+    let site = Path::new("/var/lib/pointsman");
+    if own.site.is_some() {
+        kept.push(site.to_owned());
+        kept.extend(site.canonicalize().ok().filter(|it| it != site));
+    }
+    kept.extend(own.etcd.iter().map(|_| PathBuf::from(ETCD_DATA)));
+
+    let agents = Vec::from_iter(own.servers.iter().filter_map(|it| it.agent.as_ref()));
+    let states = agents
+        .iter()
+        .map(|it| format!("/var/lib/pointsman-agent-{it}"));
+    kept.extend(states.map(PathBuf::from).filter(|it| it.exists()));
+
+    let kept = Vec::from_iter(kept.iter().map(|it| it.to_string_lossy())).join(" ");
+    let mut text = format!("These directories stay, and have secrets: {kept}");
+    for agent in agents {
+        let described = described_server(Path::new(FILES), agent);
+        if let Some(server) = described.filter(|it| it.work.exists()) {
+            text += &format!(
+                "\n{} stays too. It may have commits that a rejoin has saved.",
+                server.work.display()
+            );
+        }
+    }
+    text
 }
 
 /// Returns a warning if this is the last name server. A script sees that too late, so the last but
@@ -254,9 +277,8 @@ fn plan_member<'a>(plan: &mut InstallPlan<'a>, host: &'a Host, own: &'a EtcdPart
     };
     plan.add(description, move || {
         if let Some((client, id)) = leaves {
-            host.runtime
-                .block_on(client.remove_member(id))
-                .map_err(InstallError::from)?;
+            let remove = || host.runtime.block_on(client.remove_member(id));
+            within(SETTLES_WITHIN, remove).map_err(InstallError::from)?;
         }
         Ok(remove_unit(ETCD_UNIT, &[ETCD_COPY])?)
     });

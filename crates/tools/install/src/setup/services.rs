@@ -181,11 +181,20 @@ pub(super) fn plan_agent<'a>(
         Some(pointsman_config::Reached::Http { url, .. }) => url.as_str(),
         _ => "",
     };
-    let input = format!(
+    let mut input = format!(
         "{url} {} {:?}",
         server.address,
         password.map(|it| &it.sha256)
     );
+
+    // The agent loads a new certificate within a minute, but the sites may drop its CA sooner.
+    let certificate = host.manifest().files.get(AGENT_CERTIFICATE);
+    if let Some(certificate) = certificate
+        && host.manifest().is_transitional
+    {
+        input += &certificate.sha256;
+    }
+
     let attachment = Attachment::find(host, server, |process| {
         manages_other_server(Path::new(FILES), name, process)
     });

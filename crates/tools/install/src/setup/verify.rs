@@ -1,16 +1,17 @@
 //! Verifies this host after an installation, and finds what the other hosts still lack.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use pointsman_agent::registered_guards;
 use pointsman_bundle::{HostPlan, ServerPart};
 use pointsman_config::{HostPort, Reached};
-use pointsman_io::{Failure, FailureClass};
+use pointsman_io::{Failure, FailureClass, OtherPassword};
 use pointsman_scaffold::{PASSWORD, REJOIN_PASSWORD};
 
 use super::etcd::ETCD_UNIT;
-use super::host::Host;
+use super::host::{FILES, Host};
 use super::network::is_open;
 use super::server::log_in;
 use super::services::agent_unit;
@@ -108,11 +109,22 @@ pub(super) fn missing(host: &Host) -> Vec<String> {
         }
     }
 
+    let has_earlier_password = |name: &String| {
+        let earlier = format!("{name}{}", OtherPassword::Previous.suffix());
+        Path::new(FILES).join(earlier).exists()
+    };
     if !refusals.is_empty() {
+        let mut names = host.manifest().files.keys();
+        let change = if names.any(has_earlier_password) {
+            "\nDuring a change of the passwords, this is expected until those hosts have their bundles."
+        } else {
+            ""
+        };
         missing.push(format!(
             "The database does not admit Pointsman from here:\n{}\nInstall the bundles of its \
              hosts. If an earlier installation has created Pointsman's users,\ngive them the \
-             passwords in {PASSWORD}, {REJOIN_PASSWORD} and the other files that end in .password.",
+             passwords in {PASSWORD}, {REJOIN_PASSWORD} and the other files that end in .password.\
+             {change}",
             refusals.join("\n")
         ));
     }

@@ -1,6 +1,5 @@
 //! Copies the primary's data, and starts the server on it.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,10 +10,10 @@ use pointsman_bundle::new_standby::following;
 use pointsman_config::{Conninfo, PostgresOptions};
 use pointsman_io::Clock;
 use pointsman_scaffold::{REJOIN_PASSWORD, REJOIN_USER};
-use rustix::fs::{Access, access, statvfs};
 
 use super::local::EmptyServer;
 use super::primary::Primary;
+use super::room::{MEBIBYTE, ensure_room};
 use crate::agent::{login_at_primary, passfile, pid_file_line};
 use crate::disk::{self, FileAccess, PRIVATE_DIRECTORY};
 use crate::error::{FileOperation, Result, failure, refusal};
@@ -23,6 +22,7 @@ use crate::setup::Terminal;
 use crate::setup::host::{FILES, Host, reveal};
 use crate::setup::plan::InstallPlan;
 use crate::setup::server::{postgres_target, process_of, read_settings};
+use crate::setup::services::agent_unit;
 use crate::setup::system::within;
 
 /// The name of the unfinished copy in the agent's directory.
@@ -31,7 +31,6 @@ const AUTO_CONF: &str = "postgresql.auto.conf";
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// The server first replays what the primary has written during the copy.
 const STARTS_WITHIN: Duration = Duration::from_secs(600);
-const MEBIBYTE: u64 = 1 << 20;
 
 pub(super) struct NewStandby<'a> {
     host: &'a Host,
@@ -55,7 +54,7 @@ pub(super) fn plan<'a>(
     plan.add(
         format!(
             "copy the {} MiB of {} to this host",
-            primary.facts.bytes.div_ceil(MEBIBYTE),
+            primary.facts.total_bytes().div_ceil(MEBIBYTE),
             primary.address
         ),
         move || Ok(copying.fetch(terminal)?),
@@ -105,7 +104,7 @@ impl<'a> NewStandby<'a> {
                 server.address.port
             ));
         }
-        ensure_room(&local, primary.facts.bytes)?;
+        ensure_room(&local, &primary.facts)?;
 
         let passfile = passfile::path_of(Path::new(FILES), agent);
         let login = login_at_primary(options, target.tls, REJOIN_USER, &passfile);
@@ -220,6 +219,12 @@ impl<'a> NewStandby<'a> {
         let copy = self.copy();
         self.local.stop_if_still_empty(self.host)?;
 
+        // A running agent would keep the view of the directory that is replaced.
+        let agent = self.server.agent.as_deref().map(agent_unit);
+        if let Some(unit) = agent.filter(|it| self.host.record().parts.contains_key(it)) {
+            self.host.mark_set_up(&unit, "")?;
+        }
+
         let has_cluster = self.local.running.is_some();
         let time = Clock.now().wall.strftime("%Y%m%dT%H%M%SZ").to_string();
         account.act(|| {
@@ -248,38 +253,6 @@ impl<'a> NewStandby<'a> {
         });
         started.flatten().map_err(|why| why.followed_by(HINT))
     }
-}
-
-/// The data directory is exchanged with a copy beside it.
-fn ensure_room(local: &EmptyServer, bytes: u64) -> Result<()> {
-    let EmptyServer { data, work, .. } = local;
-    let nearest = work.ancestors().find(|it| it.exists()).unwrap_or(work);
-    let parent = data.with_file_name("");
-
-    let device = |path: &Path| path.metadata().map(|it| it.dev()).ok();
-    let is_mount_point = data.exists() && device(data) != device(nearest);
-    let is_writable = local.account.run(|| access(&parent, Access::WRITE_OK));
-    if is_mount_point || data.join("pg_wal").is_symlink() || !matches!(is_writable, Ok(Ok(()))) {
-        return Err(refusal!(
-            "{} cannot be exchanged with a copy. Create the cluster in a subdirectory of its \
-             volume, whose parent belongs to {}, and move its pg_wal only afterwards",
-            data.display(),
-            local.account.user()
-        ));
-    }
-
-    let volume = statvfs(nearest).map_err(|why| failure!("{}: {why}", nearest.display()))?;
-    let free = volume.f_bavail.saturating_mul(volume.f_frsize);
-    let needed = bytes + bytes / 10;
-    if free < needed {
-        return Err(refusal!(
-            "the copy needs {} MiB, and the volume of {} has {} MiB free: enlarge it",
-            needed.div_ceil(MEBIBYTE),
-            data.display(),
-            free / MEBIBYTE
-        ));
-    }
-    Ok(())
 }
 
 /// Whether an entry of a data directory has settings or certificates, as it does except on Debian.

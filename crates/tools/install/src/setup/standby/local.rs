@@ -111,7 +111,7 @@ fn content_of(host: &Host, process: ServerProcess) -> Result<Option<String>> {
     Ok(None)
 }
 
-fn has_entries(directory: &Path) -> bool {
+pub(super) fn has_entries(directory: &Path) -> bool {
     match directory.read_dir() {
         Ok(mut entries) => entries.next().is_some(),
         Err(_) => directory.symlink_metadata().is_ok(),

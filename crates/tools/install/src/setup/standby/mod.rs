@@ -9,6 +9,7 @@ mod copy;
 mod facts;
 mod local;
 mod primary;
+mod room;
 
 use std::net::IpAddr;
 use std::path::Path;

@@ -56,10 +56,14 @@ impl Primary {
 
         let row = session.row(FACTS, &[], deadline).await;
         let answer = row.map_err(|it| it.failure)?.try_get::<_, String>(0);
-        let facts = ServerFacts::parse(&answer.map_err(|why| failure!("{why}"))?)?;
+        let mut facts = ServerFacts::parse(&answer.map_err(|why| failure!("{why}"))?)?;
 
-        let query = "SELECT hba, ident FROM pointsman.access_files()";
+        let query = "SELECT hba, ident, custom_settings FROM pointsman.access_files()";
         let row = session.row(query, &[], deadline).await.ok();
+        if let Some(Ok(custom)) = row.as_ref().map(|it| it.try_get(2)) {
+            facts.add_custom_settings(custom)?;
+        }
+
         let file = |column: usize| {
             let bytes: Vec<u8> = row.as_ref()?.try_get(column).ok()?;
             Some(String::from_iter(bytes.into_iter().map(char::from)))
