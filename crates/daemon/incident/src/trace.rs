@@ -11,7 +11,7 @@ use pointsman_workflow::Survival;
 
 use crate::condition::Condition;
 use crate::fault::{Fault, describe_outage, faults, restore_region};
-use crate::findings::{DatabaseAlert, Findings, LostSite, RegionFinding};
+use crate::findings::{DatabaseAlert, Findings, LostSite, RegionFinding, ServerSymptom};
 use crate::phrases::{describe_answers, first_lines, sentence, since};
 use crate::{AlertKind, IncidentChoice, IncidentText, IncidentTopic, TracedIncident};
 
@@ -310,11 +310,15 @@ fn add_outages_without_failure(findings: &Findings, drafts: &mut Vec<Draft<'_>>)
     drafts.push(incident.into());
 }
 
-/// A site in a lost region is part of that incident. Each other one has an incident of its own.
+/// A site in a lost region is part of that incident. So is one beside a silent database server, because
+/// a region whose health ignores its databases is not lost with their host. Each other site has an
+/// incident of its own.
 fn add_lost_sites(findings: &Findings, drafts: &mut Vec<Draft<'_>>) {
     for site in &findings.lost_sites {
         let is_lost_with = |fault: &Fault<'_>| {
-            fault.loss.is_some() && site.region.as_ref() == Some(&fault.region.name)
+            let mut symptoms = fault.databases.iter().map(|it| &it.server.symptom);
+            let is_silent = symptoms.any(|it| matches!(it, ServerSymptom::Silent));
+            (fault.loss.is_some() || is_silent) && site.region.as_ref() == Some(&fault.region.name)
         };
         let mut all = drafts.iter_mut();
         match all.find(|it| it.fault.iter().flat_map(Fault::all).any(is_lost_with)) {

@@ -313,7 +313,7 @@ impl Client {
                 let codec = ProstCodec::<Q, A>::default();
                 match grpc.unary(request, path(method), codec).await {
                     Err(status) if repeats < REPEATS_MAX && self.may_repeat(&status) => {
-                        repeats += 1
+                        repeats += 1;
                     }
                     answer => return answer,
                 }
