@@ -19,7 +19,17 @@ from bundles import block, voters
 from commands import expect, run, until
 from guards import until_guarded, until_reported
 from hosts import Host
-from installation import DIRECTORY, WORKSPACE, Report, as_operator, edit, over_ssh, target_of, until_complete, with_bundle
+from installation import (
+    DIRECTORY,
+    WORKSPACE,
+    Report,
+    as_operator,
+    edit,
+    over_ssh,
+    target_of,
+    until_complete,
+    with_bundle,
+)
 from lab import Lab
 from layouts import MONITOR, OFFICE, RESOLVER, ROUTER, SERVICE_NAME, STANDBY, WEB_SERVERS, WRITER, Node
 from limits import HARMLESS_PAUSE
@@ -82,7 +92,7 @@ def uninterrupted(lab: Lab, name: str) -> Iterator[None]:
 
 
 def standbys_created(lab: Lab, _: Random) -> None:
-    """`install` has made the first standby. The former primary's host is replaced, and then the other one loses its data."""
+    """`install` has made the first standby. The former primary's host is replaced, and the other loses its data."""
     until_ready(lab)
     switch_over(lab, STANDBY)
 
@@ -159,7 +169,9 @@ def second_database(lab: Lab, _: Random) -> None:
     with uninterrupted(lab, "the addition of a database"):
         eu, us = WEB_SERVERS
         names = {it.domain_name: lab.system.host_name(it) for it in lab.system.servers}
-        described = manual.edited(procedure(lab, "clusters:"), {"192.0.2.10": eu.address, "198.51.100.10": us.address} | names)
+        described = manual.edited(
+            procedure(lab, "clusters:"), {"192.0.2.10": eu.address, "198.51.100.10": us.address} | names
+        )
         lab.hosts[MONITOR].write(f"{WORKSPACE}/conf.d/crm.yaml", described)
         run_as_operator(lab, procedure(lab, "> crm-rejoin.yaml"))
         agents = textwrap.indent(manual.edited(procedure(lab, "crm-eu-west_1:"), names), "  ")
