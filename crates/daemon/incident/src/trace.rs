@@ -4,6 +4,8 @@ mod checks;
 mod name_servers;
 mod responses;
 mod risks;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 
