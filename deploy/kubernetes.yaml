@@ -52,7 +52,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: pointsman
-          image: registry.example.com/pointsman:0.3.1    # built with deploy/Containerfile
+          image: registry.example.com/pointsman:0.4.0    # built with deploy/Containerfile
           ports:
             - {name: dns-udp, containerPort: 5353, protocol: UDP}
             - {name: dns-tcp, containerPort: 5353, protocol: TCP}
