@@ -121,7 +121,7 @@ def released_units(lab: Lab, _: random.Random) -> None:
 def released_units_replaced(lab: Lab, _: random.Random) -> None:
     host, before = lab.hosts[WRITER], server_process(lab)
     with without_automation(lab):
-        host.shell(f"rm {DROP_INS}/override.conf; {manual.code_block(host, 'upgrade', 'disable --now')}")
+        host.shell(f"rm {DROP_INS}/override.conf; systemctl daemon-reload; systemctl disable --now pointsman-guard")
         install_guard(lab, host)
     expect("the writer to keep running", server_process(lab) == before)
 

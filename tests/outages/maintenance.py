@@ -187,24 +187,23 @@ def upgraded_and_rebooted(lab: Lab, _: random.Random) -> None:
 
 
 def replace_etcd_member(lab: Lab) -> None:
-    """`init` numbers the members in the order of the sites, so the page's `m3` is at the last site."""
+    """`init` numbers the members in the order of the sites, so `m3` is at the last site."""
     *others, replaced = lab.sites
     logging.info("replacing the etcd member at %s", replaced.node.name)
     workstation = others[0]
-    examples = "https://etcd-fra1.example.com:2379,https://etcd-nyc1.example.com:2379"
-    inspection = command(workstation, "member list", {examples: ",".join(map(etcd_url, others))})
-    export = inspection.splitlines()[0]
+    export = f"export ETCDCTL_ENDPOINTS={','.join(map(etcd_url, others))}"
+    inspection = f"{export}\netcdctl endpoint health\netcdctl member list"
 
-    replaced.shell(command(replaced, "systemctl stop etcd"))
+    replaced.shell("systemctl stop etcd\nmv /var/lib/etcd/pointsman /var/lib/etcd/pointsman.removed")
     # The remaining members may have to elect a leader first.
     until("the remaining members to be healthy", lambda: workstation.shell(inspection), seconds=30)
     members = (line.split(", ") for line in workstation.shell(inspection).splitlines())
     identity = next(fields[0] for fields in members if "m3" in fields)
 
-    changes = {"8e9e05c52164694d": identity, "https://etcd-lon1.example.com": f"http://{replaced.node.address}"}
-    workstation.shell(f"{export}\n{command(workstation, 'member remove', changes)}")
-    replaced.shell(command(replaced, "ETCD_INITIAL_CLUSTER_STATE"))
-    check = f"{export}\nexec 2>&1\n{command(workstation, '--cluster')}"
+    addition = f"etcdctl member add m3 --peer-urls=http://{replaced.node.address}:2380"
+    workstation.shell(f"{export}\netcdctl member remove {identity}\n{addition}")
+    replaced.shell("echo ETCD_INITIAL_CLUSTER_STATE=existing >>/etc/default/etcd\nsystemctl restart etcd")
+    check = f"{export}\nexec 2>&1\netcdctl endpoint health --cluster"
     until("three healthy members", lambda: workstation.shell(check).count("is healthy") == len(lab.sites), seconds=30)
 
 
