@@ -54,7 +54,7 @@ fn two_sites_without_etcd_survive_the_loss_of_a_web_server_and_of_a_site() {
     let channel = runtime().block_on(async { Shop::start_on(&world.net.host(3)) });
     fs::create_dir(world.directory("fra1")).unwrap();
 
-    let options = of_readme("pointsman init website --to /etc/pointsman", "\n\n")
+    let options = of_readme("pointsman init website", "\n\n")
         .replace("www.example.com", &format!("shop.{ZONE}"))
         .replace("192.0.2.10", EU)
         .replace("198.51.100.10", US)
