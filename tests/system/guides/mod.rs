@@ -171,7 +171,7 @@ fn approve_a_failover() {
             .contains("workflow approve")
     });
     assert_eq!(site.answer(), "eu-west");
-    open("how-to/steer-a-failover.md", &site).finish();
+    open("how-to/switch-over.md", &site).finish();
     until_moved(&site, "us-east");
     assert!(
         site.daemon
