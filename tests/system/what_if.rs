@@ -452,7 +452,8 @@ fn losing_eu_west(assertions: &[&str]) -> String {
 
 #[test]
 fn the_shipped_scenarios_pass() {
-    let page = std::fs::read_to_string(repository().join("docs/reference/scenarios.md")).unwrap();
+    let page =
+        std::fs::read_to_string(repository().join("docs/how-to/test-a-failover.md")).unwrap();
     let in_manual = page
         .split("```yaml\n")
         .nth(1)
