@@ -7,7 +7,7 @@ use crate::common::daemon::{Daemon, ZONE, complete};
 use crate::common::kubernetes::Kubernetes;
 use crate::common::{PATIENCE, until};
 
-const MANUAL: &str = include_str!("../../../docs/reference/kubernetes-capacity.md");
+const MANUAL: &str = include_str!("../../../docs/reference/workflows.md");
 
 #[test]
 #[ignore = "long: part of `make test-long`"]
