@@ -61,7 +61,7 @@ class RulesTest(unittest.TestCase):
         for path, reader in [
             ("docs/start/tutorial.md", "guides"),
             ("docs/reference/cli.md", "cli"),
-            ("docs/reference/permissions.md", "api"),
+            ("docs/how-to/operate-remotely.md", "api"),
             ("config/agent.py", "remote_agents"),
             ("config/beacon/beacon.js", "page"),
             ("deploy/argocd-health.yaml", "global_services"),

@@ -168,7 +168,7 @@ fn every_route_is_tried_with_every_role() {
         PERMISSIONS.iter().all(|(route, _)| seen.contains(*route)),
         "{seen:?}"
     );
-    let manual = include_str!("../../../docs/reference/permissions.md");
+    let manual = include_str!("../../../docs/how-to/operate-remotely.md");
     assert!(
         actions()
             .iter()
