@@ -184,11 +184,10 @@ manual:
 	    micromamba create -y -q -p $(MDBOOK) --override-channels -c conda-forge mdbook=$(MDBOOK_VERSION) || \
 	    cargo install --locked --root $(MDBOOK) mdbook@$(MDBOOK_VERSION)
 	rm -rf $(BOOK) && mkdir -p $(BOOK)/src
-	git ls-files docs config deploy systemd ':(glob)*.md' | xargs cp --parents -t $(BOOK)/src
+	git ls-files docs config deploy systemd CHANGELOG.md SECURITY.md ':!docs/development' | xargs cp --parents -t $(BOOK)/src
 	cp docs/book.toml $(BOOK)
-	{ printf '%s\n' '[Pointsman](README.md)'; sed '1d; s|](|](docs/|' docs/SUMMARY.md; \
-	  printf '\n%s\n' '[Architecture](ARCHITECTURE.md)' '[Changelog](CHANGELOG.md)' \
-	      '[Contributing](CONTRIBUTING.md)' '[Security](SECURITY.md)' '[Contents](docs/SUMMARY.md)'; \
+	{ sed '1d; s|](|](docs/|' docs/SUMMARY.md; \
+	  printf '\n%s\n' '[Changelog](CHANGELOG.md)' '[Report a vulnerability](SECURITY.md)' '[Contents](docs/SUMMARY.md)'; \
 	} >$(BOOK)/src/SUMMARY.md
 	$(MDBOOK)/bin/mdbook build $(BOOK) --dest-dir $(abspath $(TARGET_DIR))/manual
 

@@ -6,7 +6,7 @@
     pointsman agent test --bus bus.yaml
 
 It needs Python 3.15 and GNU `timeout`. Restart it after you add partitions. For production, add TLS, logins and
-further etcd endpoints. docs/reference/agents.md describes the protocol.
+further etcd endpoints. docs/how-to/run-remote-agents.md describes the protocol.
 """
 
 import hashlib

@@ -65,7 +65,7 @@ listen:                         # required; addresses to listen on
 #   certificate: /etc/pointsman/server.pem     # required; PEM, the server's own certificate first
 #   key: /etc/pointsman/server.key             # required; PEM; readable by the daemon, not by everybody
 
-# Who may use `listen.api`, and for what. See docs/reference/permissions.md.
+# Who may use `listen.api`, and for what. See docs/how-to/operate-remotely.md.
 #
 # api:
 #   tls:                        # the certificate of `listen.api`; renewed files are used within seconds
@@ -575,7 +575,7 @@ clusters:
       across:                   # region → "host:port" of its servers, in order of promotion
         eu-west: ["db1.eu.example.com:3306"]
         us-east: ["db1.us.example.com:3306"]
-      user: pointsman           # required; docs/reference/systems.md lists its privileges
+      user: pointsman           # required; docs/how-to/fail-over-mysql.md lists its privileges
       password: {credential: returns-db}     # a secret; default: none is sent
       tls: {ca: tls/db-ca.pem}  # enables TLS, with `ca`, `cert` and `key`; default: clear text
       lag: {max: 1000, for: 30s}             # as with postgres, in transactions
@@ -852,7 +852,7 @@ regions:
     location: {latitude: 53.35, longitude: -6.26}     # what the `nearest` policy measures distances to
     capacity: 100               # in any unit; `check` adds up capacities, and hooks receive the value
     load:                       # how much it carries now, in the unit of `capacity`, which it requires;
-                                # default: none (docs/how-to/measure-load.md)
+                                # default: none (docs/how-to/steer-by-load.md)
       prometheus:               # reads the load from Prometheus; use either this or `push`
         url: "https://prometheus.example.com/"        # required; a server, with its prefix if it has one
         query: 'sum(rate(http_requests_total{region="eu-west"}[1m]))'
@@ -1103,7 +1103,7 @@ self_check:                     # default: regions are compared with each other 
     - tls: {address: "203.0.113.53:853", server_name: dns.example.net}
   at_least: 2                   # anchors that must pass; default: more than half
 
-# Addresses in one region that are checked one by one (docs/reference/pools.md).
+# Addresses in one region that are checked one by one (docs/reference/sensing.md).
 pools:
   downloads-eu:
     addresses: [192.0.2.71, 192.0.2.72, 192.0.2.73]   # required; 1 to 128, or a mapping to their weights
@@ -1286,7 +1286,7 @@ workflows:                      # default: none
       token: {credential: start-failover}    # required; a secret, sent as a bearer token
   - file: workflows/make-room.yaml
     name: make-room             # lets many entries use one file; default: the name in the file
-    when:                       # the other kind of trigger (docs/reference/orders.md). Its workflow must move
+    when:                       # the other kind of trigger (docs/how-to/move-traffic.md). Its workflow must move
                                 # neither a primary nor clients, and takes no `activate` or `deactivate`
       region: eu-west           # required; a region that has to follow a new primary: `${activate}`
       returns: petstore-db      # required; the database. The trigger fires once for each promotion, when the
@@ -1312,7 +1312,7 @@ workflows:                      # default: none
         lasts: 15m              # default: 15m
 
 # Remote agents, which run stages on other hosts (`runs_on` in a workflow file): `pointsman agent run`, or
-# your own program (docs/reference/agents.md). Default: none.
+# your own program (docs/how-to/run-remote-agents.md). Default: none.
 agents:
   in-eu-west:
     url: "https://ops.eu.example.com:8054"   # required; the agent's address
@@ -1420,7 +1420,7 @@ store:                          # where state is kept; default: only the embedde
                                 # to 60s
     compaction:                 # lets the leader compact the history of the whole etcd cluster, for all of
                                 # its clients; default: none, so enable etcd's auto-compaction
-                                # (docs/reference/sites.md)
+                                # (docs/reference/installation.md)
       retain: 1h                # required; how much history is kept; at least 2s
     secret: {file: secrets/sites}              # encrypts DNSSEC keys so that sites can share them; identical
                                 # at all sites (openssl rand -hex 32); default: none, and you copy the key

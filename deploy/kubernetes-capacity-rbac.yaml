@@ -1,4 +1,4 @@
-# What `capacity` stages need in the namespace of the workloads (docs/reference/kubernetes-capacity.md).
+# What `capacity` stages need in the namespace of the workloads (docs/reference/workflows.md).
 # Bind it to the identity in the region's kubeconfig.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

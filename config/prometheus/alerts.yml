@@ -247,7 +247,7 @@ groups:
           description: "Many of its probes fail, or it keeps failing and recovering. Run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmancheckunstable"
       ## Fewer addresses than `at_least` are healthy and not drained, so the pool's services [leave the
-      ## region](../reference/pools.md#below-the-minimum) if they can. No workflow starts. `pointsman status POOL` names the addresses.
+      ## region](../reference/sensing.md#below-the-minimum) if they can. No workflow starts. `pointsman status POOL` names the addresses.
       ## Repair the servers, or release drained addresses. If a workflow switches the service and the remaining servers are overloaded, run
       ## that workflow.
       - alert: PointsmanPoolBelowMinimum
@@ -259,7 +259,7 @@ groups:
           description: "Its clients go to another region, or to the remaining servers if they cannot leave."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpoolbelowminimum"
       ## The other addresses get their clients. `pointsman probe pools/POOL` shows why each address fails. Repair the servers, and they
-      ## return automatically. For a longer repair, [drain the addresses](../reference/pools.md#maintenance), which ends the alert.
+      ## return automatically. For a longer repair, [drain the addresses](../reference/sensing.md#maintenance), which ends the alert.
       - alert: PointsmanPoolAddressesFailed
         expr: >-
           max by (pool, region) (
@@ -325,7 +325,7 @@ groups:
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanloadstale"
       ## Probes are queuing, usually because many targets time out. Compare `pointsman_probes_in_flight` with the limit. Raise
       ## `site.probes_max`, or use shorter timeouts or longer intervals, and [install the
-      ## change](../how-to/manage-hosts.md#change-the-configuration).
+      ## change](../how-to/change-the-configuration.md#apply-a-change).
       - alert: PointsmanProbesWait
         expr: increase(pointsman_probe_limit_hits_total[5m]) > 0
         for: 5m
@@ -362,7 +362,7 @@ groups:
           description: "Check etcd. `pointsman status` at any site shows why it is unreachable."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmannositeleads"
       ## The sites may give different answers. Look for an unfinished rollout, a rejected reload, or a file that was edited at a site. Run
-      ## `pointsman bundle --all` in the directory of `init`, and [install the bundles](../how-to/manage-hosts.md#change-the-configuration).
+      ## `pointsman bundle --all` in the directory of `init`, and [install the bundles](../how-to/change-the-configuration.md#apply-a-change).
       - alert: PointsmanSitesDiffer
         expr: min by (site) (pointsman_site_same_config) == 0
         for: 15m
@@ -393,7 +393,7 @@ groups:
           summary: "No failover can start: etcd has lost shared state"
           description: "Start the missing sites, or compare the copies in `pointsman status` and run `pointsman store adopt --from SITE`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstorebehind"
-      ## The site does not answer for [what it cannot know](../reference/sites.md#what-a-site-knows), and resolvers ask the other sites.
+      ## The site does not answer for [what it cannot know](../how-to/run-several-sites.md#what-a-site-knows), and resolvers ask the other sites.
       ## Restore its link to etcd. If no site has the state, [restore a backup](backup.md#after-a-total-loss). Without a backup, run the
       ## command that `status` prints.
       - alert: PointsmanNoSharedState
@@ -405,7 +405,7 @@ groups:
           description: "Restore its link to etcd. `pointsman status` at that site names the cause."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmannosharedstate"
       ## That site may still answer with older keys. Clients are not affected. Reconnect the site, or remove it from `sites`. If it is
-      ## connected, its own `status` says why it cannot load the keys. If the [rollover](../reference/sites.md#key-rollovers) is urgent,
+      ## connected, its own `status` says why it cannot load the keys. If the [rollover](../how-to/run-several-sites.md#key-rollovers) is urgent,
       ## make sure that no queries reach the site, and run `pointsman keys continue --without SITE --reason "switched off"`.
       - alert: PointsmanRolloverBlocked
         expr: max by (site) (pointsman_site_blocked_rollovers) > 0
@@ -499,7 +499,7 @@ groups:
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicewithoutregion"
       ## Services that follow health use another region if they can. Other clients get the last known addresses, or SERVFAIL.
       ## `pointsman check --resolve` repeats the lookups. Restore the load balancer or the Kubernetes object, or correct the name and
-      ## [install the change](../how-to/manage-hosts.md#change-the-configuration).
+      ## [install the change](../how-to/change-the-configuration.md#apply-a-change).
       - alert: PointsmanAliasWithoutAddress
         expr: max by (target, state) (pointsman_alias_state{state=~"gone|unresolved"}) == 1
         for: 30s
@@ -508,7 +508,7 @@ groups:
           summary: "Alias target {{ $labels.target }} has no address: it is {{ $labels.state }}"
           description: "Services use another region if they can. Otherwise clients get the last known addresses, or SERVFAIL. Run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanaliaswithoutaddress"
-      ## The site serves the last known [objects](../reference/global-services.md), and the region's checks still move traffic. Fix the
+      ## The site serves the last known [objects](../how-to/declare-names-in-kubernetes.md), and the region's checks still move traffic. Fix the
       ## error that `status` shows, such as an expired credential, and the watch resumes. If an application in the region fails meanwhile,
       ## [dial](../how-to/move-traffic.md#move-one-service) its service elsewhere.
       - alert: PointsmanKubernetesWatchDown
@@ -553,7 +553,7 @@ groups:
           description: "Run `pointsman probe {{ $labels.check }}`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanmonitorfails"
       ## The failback is manual or delayed, an operator holds the region, or its Kubernetes cluster is [not
-      ## ready](../reference/ranking.md#readiness-in-kubernetes). Make sure that the cause of the outage is fixed, and run
+      ## ready](../reference/dns.md#readiness-in-kubernetes). Make sure that the cause of the outage is fixed, and run
       ## `pointsman region release eu-west --reason "repaired"`. A service that has moved with its database
       ## [returns](../how-to/fail-back.md) with `pointsman switchover`.
       - alert: PointsmanRegionHeld
@@ -578,7 +578,7 @@ groups:
       ## If `pointsman workflow show` has an open execution, [continue it](#pointsmanworkflowpaused). If not, restart the primary, which
       ## loses nothing, or promote a standby with [`pointsman failover`](../how-to/switch-over.md#fail-over), which may lose the last
       ## commits. If a guard has stopped the server, read `systemctl status 'pointsman-guard*'`. If commits wait for a [lost synchronous
-      ## standby](../reference/databases.md#a-lost-synchronous-standby), repair that standby, or run the statement that `status` prints. A
+      ## standby](../how-to/replicate-synchronously.md#a-lost-synchronous-standby), repair that standby, or run the statement that `status` prints. A
       ## restarted MySQL or MariaDB primary is read-only: make sure that no other server was promoted, and run `SET GLOBAL read_only = OFF`.
       - alert: PointsmanDatabaseNoWriter
         expr: (max by (cluster) (pointsman_database_alert{kind="no_writer"}) == 1)
@@ -615,7 +615,7 @@ groups:
           summary: "Writes to {{ $labels.cluster }} can be lost: a former primary accepts them"
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasereplacedwriter"
-      ## No standby in another region is [up to date](../reference/databases.md#protection), so a failover would be impossible or lose data.
+      ## No standby in another region is [up to date](../reference/databases.md#is-the-database-ready-for-a-failover), so a failover would be impossible or lose data.
       ## After a move, [make the old primary a standby](../how-to/fail-back.md); `pointsman workflow list` shows whether its rejoin is
       ## blocked or waits for approval. In other cases, start the standby, or repair its replication.
       - alert: PointsmanDatabaseUnprotected
@@ -640,7 +640,7 @@ groups:
           summary: "Standbys of {{ $labels.cluster }} return old data: they do not follow the primary"
           description: "Run `pointsman status` for the servers."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysstranded"
-      ## The primary was [restored, or has lost the end of its log](../reference/writer-role.md#after-a-restore). **The standbys may have
+      ## The primary was [restored, or has lost the end of its log](../how-to/fail-over-postgresql.md#after-a-restore). **The standbys may have
       ## the only copy of the lost commits.** Dump what you need before the standbys restart. Then rebuild them with the command that
       ## `status` prints.
       - alert: PointsmanDatabaseStandbysDiverged
@@ -674,7 +674,7 @@ groups:
           summary: "Restores of {{ $labels.cluster }} may fail: a failover may have left a gap in its WAL archive"
           description: "Take a backup now. `pointsman status` names the first missing file."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasearchivegap"
-      ## A consumer that has created a new [logical slot](../reference/writer-role.md#logical-slots) runs again, but lacks the changes in
+      ## A consumer that has created a new [logical slot](../how-to/fail-over-postgresql.md#logical-slots) runs again, but lacks the changes in
       ## between. Give each consumer a new slot and a new snapshot. Then run the statement that `status` prints.
       - alert: PointsmanDatabaseSlotsLost
         expr: (max by (cluster) (pointsman_database_alert{kind="lost_slots"}) == 1)
@@ -685,7 +685,7 @@ groups:
           summary: "Logical consumers of {{ $labels.cluster }} have stopped or miss changes: a move has lost their slots"
           description: "Run `pointsman status` for the slots."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseslotslost"
-      ## [Replicas that the configuration does not list](../reference/writer-role.md#read-replicas) have not streamed since the primary
+      ## [Replicas that the configuration does not list](../how-to/fail-over-postgresql.md#read-replicas) have not streamed since the primary
       ## moved. Point each at the new primary, and rebuild it if it still does not stream.
       - alert: PointsmanDatabaseReplicasStale
         expr: (max by (cluster) (pointsman_database_alert{kind="stale_replicas"}) == 1)
@@ -719,7 +719,7 @@ groups:
           description: "Run `pointsman status` for the standby's slot."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseconsumerswaiting"
       ## Read the server's log, and look for out-of-memory kills in the kernel's log. If a query causes the [crash
-      ## loop](../reference/databases.md#a-crash-loop), stop that query, because it would crash a new primary too. If the host is the cause,
+      ## loop](../reference/databases.md#restarts-and-crashes), stop that query, because it would crash a new primary too. If the host is the cause,
       ## move the primary: with `pointsman switchover` while it is up, or with `pointsman failover` while it is down.
       - alert: PointsmanDatabaseWriterCrashing
         expr: (max by (cluster) (pointsman_database_alert{kind="crashing_writer"}) == 1)
@@ -731,7 +731,7 @@ groups:
           description: "Run `pointsman status` for the command that moves the primary."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
       ## Clients are not affected. If the database has [moved to another unit or data
-      ## directory](../reference/databases.md#a-guard-for-the-wrong-server), run `sudo pointsman install` on its host. If it has not, read
+      ## directory](../how-to/guard-a-database.md#why-a-failover-needs-a-guard), run `sudo pointsman install` on its host. If it has not, read
       ## the guard's log there.
       - alert: PointsmanDatabaseWriterUnguarded
         expr: (max by (cluster) (pointsman_database_alert{kind="unguarded_writer"}) == 1)
@@ -791,7 +791,7 @@ groups:
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclientsmisdirected"
       ## Its database may have no primary meanwhile. `pointsman workflow show` says who can write and why the execution waits, and prints
-      ## the commands that [continue it](../how-to/steer-a-failover.md). If it asks for approval and you accept the stated loss, run
+      ## the commands that [continue it](../how-to/switch-over.md#approve-a-failover). If it asks for approval and you accept the stated loss, run
       ## `pointsman failover` or `workflow approve`. **First stop an old primary that may still accept writes.** After a failed stage, fix
       ## the cause, and run `workflow retry`. If a stage's outcome is unknown, inspect its target, and run `workflow resolve`.
       ## `workflow resume` ends an operator's pause.
@@ -960,7 +960,7 @@ groups:
           description: "Pause the maintenance, and check the other sites and etcd."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandrainedsiteannounced"
       ## `pointsman check` lists the errors in the files, and `pointsman diff` shows the change. Correct the files in the directory of
-      ## `init`, and [install them](../how-to/manage-hosts.md#change-the-configuration); `--replace-edits` discards an edit that was made at
+      ## `init`, and [install them](../how-to/change-the-configuration.md#apply-a-change); `--replace-edits` discards an edit that was made at
       ## the site. If `reload_guard` has refused an intended change, repeat the command with `--accept HASH`. If the change needs a restart,
       ## run `systemctl restart pointsman`.
       - alert: PointsmanReloadFailed
@@ -990,7 +990,7 @@ groups:
           description: "Check the job that runs `pointsman latency build`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanlatencymapold"
       ## Within the last hour, a change has removed many services, for example, or all triggers of a region. The log describes it. If a file
-      ## was cut off, restore it and [install it](../how-to/manage-hosts.md#change-the-configuration).
+      ## was cut off, restore it and [install it](../how-to/change-the-configuration.md#apply-a-change).
       ## [`reload_guard`](../how-to/change-the-configuration.md#refuse-harmful-changes) with `enforce` and `strict` refuses such changes.
       - alert: PointsmanHazardousChange
         expr: time() - max by (instance) (pointsman_config_hazard_timestamp_seconds > 0) < 3600
@@ -1000,7 +1000,7 @@ groups:
           description: "The log describes the change. If it was not intended, restore the files and run `pointsman reload`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanhazardouschange"
       ## `pointsman check` lists the errors in the zone file. Correct the file, and [install
-      ## it](../how-to/manage-hosts.md#change-the-configuration). If
+      ## it](../how-to/change-the-configuration.md#apply-a-change). If
       ## [`reload_guard`](../how-to/change-the-configuration.md#refuse-harmful-changes) has refused an intended removal, repeat the command
       ## with `--accept HASH`.
       - alert: PointsmanZoneRefused
@@ -1011,7 +1011,7 @@ groups:
           description: "Run `pointsman status` to see why, fix the file, and run `pointsman reload`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanzonerefused"
       ## The log says how many names a change within the last hour has removed. If the zone file was cut off, restore it and [install
-      ## it](../how-to/manage-hosts.md#change-the-configuration).
+      ## it](../how-to/change-the-configuration.md#apply-a-change).
       ## [`reload_guard`](../how-to/change-the-configuration.md#refuse-harmful-changes) with `enforce` refuses such changes.
       - alert: PointsmanZoneShrunk
         expr: time() - max by (instance, zone) (pointsman_zone_shrunk_timestamp_seconds) < 3600
@@ -1030,7 +1030,7 @@ groups:
           description: "They conflict with the zone file or the configuration. Run `pointsman status` to list them."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanupdatesinconflict"
       ## The zone's file or DNSSEC keys are unusable, and there is no earlier version. Correct the errors that `pointsman check` lists, and
-      ## [install the file](../how-to/manage-hosts.md#change-the-configuration). If the keys are lost, [restore
+      ## [install the file](../how-to/change-the-configuration.md#apply-a-change). If the keys are lost, [restore
       ## them](backup.md#restore-only-the-dnssec-keys), and run `pointsman reload`. **Do not generate new keys** while the parent has a DS
       ## record for the old ones.
       - alert: PointsmanZoneNotServed
@@ -1073,7 +1073,7 @@ groups:
           description: "Run `pointsman bundle --renew`, and install the bundles. If the certificate is your own, replace it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanhostcertificateexpires"
       ## After the date in `expires`, the credential's holder cannot log in. [Replace or remove](../how-to/operate-remotely.md) its entry in
-      ## `api.credentials`, and [install the change](../how-to/manage-hosts.md#change-the-configuration). The alert does not see the expiry
+      ## `api.credentials`, and [install the change](../how-to/change-the-configuration.md#apply-a-change). The alert does not see the expiry
       ## inside a client certificate.
       - alert: PointsmanCredentialExpires
         expr: min by (credential) (pointsman_api_credential_expiry_timestamp_seconds) - time() < 14 * 86400

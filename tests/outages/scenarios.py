@@ -1,4 +1,4 @@
-"""The scenarios. The right outcome follows from docs/reference/guarantees.md, never from what Pointsman does."""
+"""The scenarios. The right outcome follows from docs/reference/outages.md, never from what Pointsman does."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -105,7 +105,7 @@ class Scenario:
     stall: float | None = None
 
 
-# In seconds; the longest one in docs/reference/outages.md.
+# In seconds; the longest one that `pointsman check` prints for the suite's installations.
 LONGEST_BOUND = 44
 FAIL_OVER = (Outcome.MOVE, Outcome.ASK)
 STAY = (Outcome.STAY, Outcome.STAY)

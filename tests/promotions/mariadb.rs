@@ -23,7 +23,7 @@ const STORAGE: [&str; 6] = [
     "--innodb-flush-log-at-trx-commit=2",
 ];
 
-/// The settings that docs/reference/databases.md asks for, and a short timeout for an unresponsive
+/// The settings that docs/how-to/fail-over-mysql.md asks for, and a short timeout for an unresponsive
 /// writer.
 const REPLICATION: [&str; 6] = [
     "--rpl-semi-sync-slave-enabled=ON",
@@ -34,7 +34,7 @@ const REPLICATION: [&str; 6] = [
     "--slave-net-timeout=4",
 ];
 
-/// The application's table, and the privileges that docs/reference/databases.md asks for.
+/// The application's table, and the privileges that docs/how-to/fail-over-mysql.md asks for.
 const SCHEMA: &str = "FLUSH PRIVILEGES;
 CREATE USER root@'%', repl@'%', pointsman@'%', app@'%';
 GRANT ALL ON *.* TO root@'%';

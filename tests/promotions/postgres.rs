@@ -34,7 +34,7 @@ pub const SETTINGS: [(&str, &str); 17] = [
     ("log_min_error_statement", "panic"),
 ];
 
-/// The application's table, and the privileges that docs/reference/databases.md asks for.
+/// The application's table, and the privileges that docs/how-to/fail-over-postgresql.md lists.
 const SCHEMA: [&str; 17] = [
     "CREATE ROLE rotated LOGIN REPLICATION PASSWORD 'new'",
     "CREATE TABLE churn (id int)",

@@ -1,5 +1,6 @@
 //! Generates `docs/reference/cli.md` from the definition of the command line.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -29,26 +30,45 @@ Each of the `diagnostics` has `severity` (`error` or `warning`), `file`, `line`,
 wording of messages can change in any release.
 ";
 
+/// An option that this many commands describe in the same words is printed once.
+const SHARED_BY_MIN: usize = 3;
+
 fn page() -> String {
     let mut root = super::command().disable_help_subcommand(true);
     root.build();
-    let mut out = format!("{INTRODUCTION}\n| Command | Purpose |\n|---|---|\n");
-    for command in subcommands(&root) {
-        let name = command.get_name();
-        let about = about(command);
-        let summary = about.split(". ").next().unwrap().trim_end_matches('.');
-        writeln!(out, "| [`{name}`](#{name}) | {summary} |").unwrap();
-    }
 
-    out.push_str("\n## Global options\n\n");
-    out.push_str(&arguments(&root, true));
-    out.push_str("\n## Exit codes\n\n");
-    out.push_str(&after_help(&root));
+    let links = subcommands(&root).map(|it| format!("[`{0}`](#{0})", it.get_name()));
+    let shared = shared_options(&root);
+    let mut out = format!(
+        "{INTRODUCTION}\nThe commands are {}.\n\n\
+         ## Global options\n\n{}\n\
+         ## Shared options\n\nEach command below names those that it takes.\n\n{}\n\
+         ## Exit codes\n\n{}",
+        Vec::from_iter(links).join(", "),
+        String::from_iter(arguments(&root, true).map(entry)),
+        shared.concat(),
+        after_help(&root),
+    );
     for command in subcommands(&root) {
-        section(&mut out, command, command.get_name());
+        section(&mut out, command, command.get_name(), &shared);
     }
 
     out
+}
+
+/// The entries of the options that several commands have in common.
+fn shared_options(root: &Command) -> Vec<String> {
+    let mut counts = BTreeMap::<String, usize>::new();
+    let mut pending = vec![root];
+    while let Some(command) = pending.pop() {
+        pending.extend(subcommands(command));
+        for option in arguments(command, false).filter(|it| !it.is_positional()) {
+            *counts.entry(entry(option)).or_default() += 1;
+        }
+    }
+
+    counts.retain(|_, count| *count >= SHARED_BY_MIN);
+    counts.into_keys().collect()
 }
 
 fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
@@ -74,15 +94,17 @@ fn about(command: &Command) -> String {
     )
 }
 
-fn section(out: &mut String, command: &Command, path: &str) {
+fn section(out: &mut String, command: &Command, path: &str, shared: &[String]) {
     let level = if path.contains(' ') { "###" } else { "##" };
     writeln!(out, "\n{level} {path}\n\n{}", about(command)).unwrap();
     for alias in command.get_visible_aliases() {
         writeln!(out, "\nIt can also be called `{alias}`.").unwrap();
     }
+
     if !command.has_subcommands() {
-        let usage = format!("```text\n{}\n```\n", command.clone().render_usage());
-        for part in [usage, arguments(command, false), after_help(command)] {
+        let usage = command.clone().render_usage().to_string();
+        let usage = format!("    {}\n", usage.trim_start_matches("Usage: "));
+        for part in [usage, own_arguments(command, shared), after_help(command)] {
             if !part.is_empty() {
                 write!(out, "\n{part}").unwrap();
             }
@@ -90,58 +112,63 @@ fn section(out: &mut String, command: &Command, path: &str) {
     }
 
     for inner in subcommands(command) {
-        section(out, inner, &format!("{path} {}", inner.get_name()));
+        section(out, inner, &format!("{path} {}", inner.get_name()), shared);
     }
 }
 
-/// The table of a command's own arguments, or of the global ones. Empty if there are none.
-fn arguments(command: &Command, global: bool) -> String {
-    let is_listed = |arg: &&Arg| {
+/// A command's own arguments, or the global ones.
+fn arguments(command: &Command, global: bool) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(move |arg| {
         arg.is_global_set() == global && !matches!(arg.get_id().as_str(), "help" | "version")
-    };
-    let rows: String = command.get_arguments().filter(is_listed).map(row).collect();
-    if rows.is_empty() {
-        rows
-    } else {
-        format!("| Argument | Description | Default |\n|---|---|---|\n{rows}")
-    }
+    })
 }
 
-fn row(arg: &Arg) -> String {
+/// The list of a command's arguments, which names the shared ones without describing them again.
+fn own_arguments(command: &Command, shared: &[String]) -> String {
+    let (common, own): (Vec<_>, Vec<_>) =
+        arguments(command, false).partition(|arg| shared.contains(&entry(arg)));
+    let mut list = String::from_iter(own.into_iter().map(entry));
+    if !common.is_empty() {
+        let names = common
+            .iter()
+            .map(|arg| format!("`--{}`", arg.get_long().unwrap()));
+        let names = Vec::from_iter(names).join(", ");
+        writeln!(list, "- [Shared](#shared-options): {names}").unwrap();
+    }
+
+    list
+}
+
+/// An argument as an item of a list. The usage line shows whether it is required.
+fn entry(arg: &Arg) -> String {
     let short = arg
         .get_short()
         .map(|short| format!("`-{short}`, "))
         .unwrap_or_default();
-    let mut description = format!(
-        "{}.",
-        arg.get_help().unwrap().to_string().trim_end_matches('.')
-    );
-    let mut default = String::new();
+    let help = arg.get_help().unwrap().to_string();
+    let mut entry = format!("- {short}`{arg}`: {}.", help.trim_end_matches('.'));
+
+    let mut values = Vec::new();
     if arg.get_action().takes_values() {
-        let mut values = arg.get_possible_values();
-        if arg.is_hide_possible_values_set() {
-            values.clear();
+        for default in arg.get_default_values() {
+            write!(entry, " Default: `{}`.", default.display()).unwrap();
         }
-        let values = values.into_iter().map(|value| match value.get_help() {
-            Some(help) => format!("<br>`{}`: {help}.", value.get_name()),
-            None => format!("<br>`{}`", value.get_name()),
-        });
-        description.extend(values);
-        default.extend(
-            arg.get_default_values()
-                .iter()
-                .map(|value| format!("`{}`", value.display())),
-        );
+        if !arg.is_hide_possible_values_set() {
+            values = arg.get_possible_values();
+        }
     }
-
     if let Some(variable) = arg.get_env() {
-        write!(description, "<br>Environment: `{}`.", variable.display()).unwrap();
-    }
-    if arg.is_required_set() {
-        default.push_str("required");
+        write!(entry, " Environment: `{}`.", variable.display()).unwrap();
     }
 
-    format!("| {short}`{arg}` | {description} | {default} |\n")
+    for value in values {
+        write!(entry, "\n  - `{}`", value.get_name()).unwrap();
+        if let Some(help) = value.get_help() {
+            write!(entry, ": {help}.").unwrap();
+        }
+    }
+
+    entry + "\n"
 }
 
 /// The exit codes and the examples that end a command's help.
@@ -150,24 +177,20 @@ fn after_help(command: &Command) -> String {
         .get_after_help()
         .map(ToString::to_string)
         .unwrap_or_default();
+    let lines = |prefix| Vec::from_iter(help.lines().filter_map(|it| it.strip_prefix(prefix)));
+
     let mut parts = Vec::new();
-    if let Some(codes) = help
-        .lines()
-        .find_map(|line| line.strip_prefix("Exit codes: "))
-    {
-        let rows = codes
+    for codes in lines("Exit codes: ") {
+        let items = codes
             .split(" · ")
-            .map(|code| format!("| {} |\n", code.replacen(' ', " | ", 1)));
+            .map(|code| format!("**{}", code.replacen(' ', "** ", 1)));
         parts.push(format!(
-            "| Exit code | Meaning |\n|---|---|\n{}",
-            rows.collect::<String>()
+            "Exit codes: {}.\n",
+            Vec::from_iter(items).join("; ")
         ));
     }
 
-    let examples: Vec<&str> = help
-        .lines()
-        .filter_map(|line| line.strip_prefix("Example: "))
-        .collect();
+    let examples = lines("Example: ");
     if !examples.is_empty() {
         parts.push(format!("```sh\n{}\n```\n", examples.join("\n")));
     }

@@ -1,4 +1,4 @@
-//! What the generators of reference pages have in common.
+//! What the generators of pages have in common.
 
 use super::root;
 
@@ -27,7 +27,7 @@ pub(super) fn code_list(names: impl IntoIterator<Item = impl AsRef<str>>) -> Str
     Vec::from_iter(names.into_iter().map(|name| format!("`{}`", name.as_ref()))).join(", ")
 }
 
-/// Compares a page in `docs/reference` with its generated text. With `POINTSMAN_BLESS=1` it writes
+/// Compares a page below `docs` with its generated text. With `POINTSMAN_BLESS=1` it writes
 /// the page first.
 #[track_caller]
 pub(super) fn assert_current(name: &str, title: &str, body: &str) {
@@ -35,7 +35,7 @@ pub(super) fn assert_current(name: &str, title: &str, body: &str) {
         "# {title}\n\n<!-- Generated: see docs/development/manual.md before you edit. -->\n\n\
          {body}"
     );
-    let file = root().join("docs/reference").join(name);
+    let file = root().join("docs").join(name);
     if std::env::var_os("POINTSMAN_BLESS").is_some_and(|bless| bless == "1") {
         std::fs::write(&file, &page).unwrap();
     }

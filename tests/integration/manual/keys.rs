@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::generated::{assert_current, table};
+use super::generated::assert_current;
 
 /// A nested key with more keys below it gets a section of its own.
 const INLINE_KEYS_MAX: usize = 10;
@@ -18,13 +18,27 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     (
         "check",
         "interval timeout rise fall retry_interval hold_connection jitter source weight \
-         monitoring_only",
+         monitoring_only error_limit",
     ),
 ];
 
 /// A key, its type and its description.
 type Row = [String; 3];
-const HEADER: [&str; 3] = ["Key", "Type", "Description"];
+
+fn list(rows: impl IntoIterator<Item = Row>) -> String {
+    let item = |[key, types, description]: Row| {
+        let mut item = format!("- {key}");
+        if !types.is_empty() {
+            item = format!("{item} ({types})");
+        }
+        if !description.is_empty() {
+            item = format!("{item}: {}", description.replace('\n', " "));
+        }
+        item + "\n"
+    };
+
+    rows.into_iter().map(item).collect()
+}
 
 /// A schema, and all alternatives and conditions that apply to the same value.
 fn forms(schema: &Value) -> Vec<&Value> {
@@ -107,9 +121,10 @@ fn type_of(form: &Value) -> Option<String> {
 fn types(schema: &Value) -> String {
     let mut names = Vec::from_iter(forms(schema).into_iter().filter_map(type_of));
     names.dedup();
+
     // A single item may be written in place of a list.
-    if names.len() == 2 && names[0] == format!("list of {}", names[1]) {
-        names.pop();
+    if names.len() > 1 && names[0] == format!("list of {}", names[1..].join(" or ")) {
+        names.truncate(1);
     }
     names.join(" or ")
 }
@@ -158,7 +173,7 @@ fn shared_rows(path: &str, schema: &Value) -> Vec<Row> {
     keys.split(' ').map(row).collect()
 }
 
-/// The table of the keys below `path`, followed by the sections of those keys that have their own.
+/// The list of the keys below `path`, followed by the sections of those keys that have their own.
 /// A key in `listed_above` gets a row only if it has a description of its own.
 fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
     let shared = shared_rows(path, schema);
@@ -210,21 +225,19 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
         }
     }
 
-    let mut parts = vec![table(HEADER, rows)];
+    let mut parts = vec![list(rows)];
     if !shared.is_empty() {
         parts.push(format!(
             "\n### Shared keys of `{path}`\n\n\
              The kinds below list one of these keys again only to add to its description. A key \
              below another key\napplies to the kinds that have the outer key.\n\n{}",
-            table(HEADER, shared)
+            list(shared)
         ));
     }
 
     if !listed_above.is_empty() {
         let parent = path.split('.').next().unwrap();
-        parts.push(format!(
-            "\nSee also the [shared keys](#shared-keys-of-{parent}).\n"
-        ));
+        parts.push(format!("- the [shared keys](#shared-keys-of-{parent})\n"));
     }
 
     parts.extend(sections);
@@ -259,12 +272,12 @@ fn page(kind: &str, reference: &str) -> String {
 #[test]
 fn the_lists_of_keys_are_current() {
     assert_current(
-        "keys.md",
+        "reference/keys.md",
         "Configuration keys",
         &page("config", "config/reference.yaml"),
     );
     assert_current(
-        "workflow-keys.md",
+        "reference/workflow-keys.md",
         "Keys of workflow files",
         &page("workflow", "config/workflows/reference.yaml"),
     );

@@ -372,5 +372,5 @@ fn the_list_of_limits_is_current() {
         parts.push(format!("## {title}\n\n{}", table(["Item", "Limit"], rows)));
     }
 
-    assert_current("limits.md", "Limits", &parts.join("\n"));
+    assert_current("reference/limits.md", "Limits", &parts.join("\n"));
 }

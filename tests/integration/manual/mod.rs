@@ -3,10 +3,12 @@
 //! docs/development/manual.md.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod examples;
 mod generated;
 mod keys;
 mod limits;
 mod rules;
+mod runbooks;
 mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -63,25 +63,42 @@ fn only_the_upgrade_page_and_the_changelog_mention_earlier_releases() {
 }
 
 #[test]
-fn each_runbook_has_a_meaning_a_check_and_an_action() {
-    for runbook in read("docs/operations/runbooks.md").split("\n### ").skip(1) {
-        for part in ["**Meaning:**", "**Check:**", "**Action:**"] {
-            assert!(runbook.contains(part), "{part} is missing from {runbook}");
-        }
-    }
+fn each_page_is_in_one_table_of_contents() {
+    let (users, developers) = (read("docs/SUMMARY.md"), read("docs/development/README.md"));
+    let mut missing = Vec::from_iter(pages().into_keys());
+    missing.retain(|path| {
+        let (contents, name) = match path.strip_prefix("docs/development/") {
+            Some(name) => (&developers, name),
+            None => (&users, path.trim_start_matches("docs/")),
+        };
+        !contents.contains(&format!("]({name})"))
+    });
+
+    assert_eq!(missing, ["docs/SUMMARY.md", "docs/development/README.md"]);
 }
 
+/// The book does not have them, so such a link would be broken there.
 #[test]
-fn the_table_of_contents_lists_every_page() {
-    let contents = read("docs/SUMMARY.md");
-    let pages = pages();
-    let names = pages.keys().filter_map(|name| name.strip_prefix("docs/"));
-    let missing = Vec::from_iter(names.filter(|name| !contents.contains(&format!("]({name})"))));
-    assert_eq!(
-        missing,
-        ["SUMMARY.md"],
-        "docs/SUMMARY.md must list all other pages"
-    );
+fn no_user_page_links_to_a_developers_page() {
+    let found = mentions(r"\]\([^)]*(development/|ARCHITECTURE|CONTRIBUTING)[^)]*\)");
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+/// An agent or a site of the last release can print these after the manual was upgraded.
+#[test]
+fn the_pages_that_released_messages_name_exist() {
+    for page in [
+        "how-to/fail-back.md",
+        "how-to/fail-over-mysql.md",
+        "how-to/guard-a-database.md",
+        "how-to/migrate-from-gdnsd.md",
+        "how-to/run-remote-agents.md",
+        "reference/checks.md",
+        "reference/databases.md",
+        "reference/sensing.md",
+    ] {
+        assert!(root().join("docs").join(page).exists(), "{page}");
+    }
 }
 
 #[test]

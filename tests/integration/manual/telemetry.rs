@@ -1,10 +1,8 @@
-//! Generates the lists of metrics and log events from the source, and the list of alerts from their
-//! rules.
+//! Generates the lists of metrics and log events from the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Regex;
-use serde_json::Value;
 
 use super::generated::{assert_current, code_list, table};
 use super::{files_below, read, root};
@@ -126,7 +124,7 @@ fn the_list_of_metrics_is_current() {
         BTreeSet::from_iter(rows.chain(answer_metrics())),
     );
     assert_current(
-        "metrics.md",
+        "reference/metrics.md",
         "Metrics",
         &format!("{introduction}\n\n{table}"),
     );
@@ -179,38 +177,8 @@ fn the_list_of_log_events_is_current() {
             .map(|it| [format!("`{it}`"), meanings[it].to_owned()]),
     );
     assert_current(
-        "log-events.md",
+        "reference/log-events.md",
         "Log events",
         &format!("{introduction}\n\n{table}"),
     );
-}
-
-#[test]
-fn the_list_of_alerts_is_current() {
-    let file: Value = serde_yaml::from_str(&read("config/prometheus/alerts.yml")).unwrap();
-    let rules = file["groups"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .flat_map(|group| group["rules"].as_array().unwrap())
-        .filter(|rule| rule["record"].is_null());
-    let placeholder = Regex::new(r"\{\{ *\$(?:labels\.)?(\w+)[^}]*\}\}").unwrap();
-    let rows = BTreeSet::from_iter(rules.map(|rule| {
-        let name = rule["alert"].as_str().unwrap();
-        [
-            format!(
-                "[{name}](../operations/runbooks.md#{})",
-                name.to_lowercase()
-            ),
-            rule["labels"]["severity"].as_str().unwrap().to_owned(),
-            rule["for"].as_str().unwrap_or_default().to_owned(),
-            placeholder
-                .replace_all(rule["annotations"]["summary"].as_str().unwrap(), "*${1}*")
-                .into_owned(),
-        ]
-    }));
-    let introduction = "These are the rules in [alerts.yml](../../config/prometheus/alerts.yml). \
-                        Each name links to its runbook.";
-    let table = table(["Alert", "Severity", "For", "Summary"], rows);
-    assert_current("alerts.md", "Alerts", &format!("{introduction}\n\n{table}"));
 }

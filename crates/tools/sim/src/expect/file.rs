@@ -1,5 +1,5 @@
 //! Reads a scenario file, and resolves its names. The format is a public interface: see
-//! docs/reference/scenarios.md.
+//! docs/how-to/test-a-failover.md.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
