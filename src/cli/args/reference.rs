@@ -56,13 +56,18 @@ fn page() -> String {
     out
 }
 
+/// A required operand, such as `<ZONE>`, has a description that is no longer than a link.
+fn can_be_shared(arg: &Arg) -> bool {
+    !(arg.is_positional() && arg.is_required_set())
+}
+
 /// The entries of the options that several commands have in common.
 fn shared_options(root: &Command) -> Vec<String> {
     let mut counts = BTreeMap::<String, usize>::new();
     let mut pending = vec![root];
     while let Some(command) = pending.pop() {
         pending.extend(subcommands(command));
-        for option in arguments(command, false).filter(|it| !it.is_positional()) {
+        for option in arguments(command, false).filter(|it| can_be_shared(it)) {
             *counts.entry(entry(option)).or_default() += 1;
         }
     }
@@ -129,9 +134,10 @@ fn own_arguments(command: &Command, shared: &[String]) -> String {
         arguments(command, false).partition(|arg| shared.contains(&entry(arg)));
     let mut list = String::from_iter(own.into_iter().map(entry));
     if !common.is_empty() {
-        let names = common
-            .iter()
-            .map(|arg| format!("`--{}`", arg.get_long().unwrap()));
+        let names = common.iter().map(|arg| match arg.get_long() {
+            Some(long) => format!("`--{long}`"),
+            None => format!("`{arg}`"),
+        });
         let names = Vec::from_iter(names).join(", ");
         writeln!(list, "- [Shared](#shared-options): {names}").unwrap();
     }

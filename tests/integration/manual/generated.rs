@@ -22,11 +22,6 @@ pub(super) fn table<const N: usize>(
     lines.concat()
 }
 
-/// Names in code font, separated by commas.
-pub(super) fn code_list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    Vec::from_iter(names.into_iter().map(|name| format!("`{}`", name.as_ref()))).join(", ")
-}
-
 /// Compares a page below `docs` with its generated text. With `POINTSMAN_BLESS=1` it writes
 /// the page first.
 #[track_caller]

@@ -25,8 +25,46 @@ const SHARED_KEYS: [(&str, &str); 2] = [
 /// A key, its type and its description.
 type Row = [String; 3];
 
+/// The keys of TLS, which have the same meaning wherever they appear.
+const TLS_KEYS: [(&str, &str); 3] = [
+    ("ca", "trusted CAs, PEM; default: the system's roots"),
+    (
+        "cert",
+        "client certificate, PEM; default: none; only together with `key`",
+    ),
+    ("key", "its key, PEM"),
+];
+
+/// Replaces each complete set of the [`TLS_KEYS`] with one row that links to their description.
+fn merge_tls_keys(mut rows: Vec<Row>) -> Vec<Row> {
+    let is_set = |rows: &[Row]| {
+        rows.iter()
+            .zip(TLS_KEYS)
+            .all(|(row, (_, text))| row[2] == text)
+    };
+    while let Some(start) = rows.windows(TLS_KEYS.len()).position(is_set) {
+        let names = rows
+            .drain(start..start + TLS_KEYS.len())
+            .map(|[name, ..]| name);
+        let names = Vec::from_iter(names).join(", ");
+        rows.insert(
+            start,
+            [names, "[TLS](#keys-of-tls)".to_owned(), String::new()],
+        );
+    }
+
+    rows
+}
+
 fn list(rows: impl IntoIterator<Item = Row>) -> String {
-    let item = |[key, types, description]: Row| {
+    let item = |[key, types, mut description]: Row| {
+        // The reference file has no types, so it says this in words.
+        if types.starts_with("[secret]") {
+            description = description
+                .replace(", a secret;", ";")
+                .replace("a secret; ", "");
+        }
+
         let mut item = format!("- {key}");
         if !types.is_empty() {
             item = format!("{item} ({types})");
@@ -225,7 +263,7 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
         }
     }
 
-    let mut parts = vec![list(rows)];
+    let mut parts = vec![list(merge_tls_keys(rows))];
     if !shared.is_empty() {
         parts.push(format!(
             "\n### Shared keys of `{path}`\n\n\
@@ -264,6 +302,11 @@ fn page(kind: &str, reference: &str) -> String {
         if count_keys(definition) > 0 {
             parts.push(section(name, definition, &[]));
         }
+    }
+
+    if parts.iter().any(|part| part.contains("(#keys-of-tls)")) {
+        let rows = TLS_KEYS.map(|(key, text)| [format!("`{key}`"), "string".into(), text.into()]);
+        parts.push(format!("## Keys of TLS\n\n{}", list(rows)));
     }
 
     parts.join("\n")

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Regex;
 
-use super::generated::{assert_current, code_list, table};
+use super::generated::assert_current;
 use super::{files_below, read, root};
 
 /// The program's source files that contain this text, with continued string literals joined.
@@ -90,9 +90,9 @@ fn answer_metrics() -> Vec<[String; 4]> {
             .find(|line| line.contains(&format!("{name}{{")))
             .unwrap_or_default();
         [
-            format!("`{name}`"),
+            name.to_owned(),
             kind.to_owned(),
-            code_list(find_all::<1>(r"(\w+)=", series).concat()),
+            find_all::<1>(r"(\w+)=", series).concat().join(", "),
             help.to_owned(),
         ]
     }))
@@ -111,26 +111,30 @@ fn the_list_of_metrics_is_current() {
     );
     let rows = metrics.into_iter().map(|[kind, name, help]| {
         [
-            format!("`{name}`"),
+            name.to_owned(),
             kind.to_owned(),
-            code_list(labels(name, &source)),
+            Vec::from_iter(labels(name, &source)).join(", "),
             help.replace("\\\"", "\""),
         ]
     });
-    let introduction = "`GET /metrics` serves these metrics. See \
+    let introduction = "`GET /metrics` serves these metrics, with the labels in braces. See \
                         [Monitoring](../operations/monitoring.md) for the setup.";
-    let table = table(
-        ["Name", "Type", "Labels", "Description"],
-        BTreeSet::from_iter(rows.chain(answer_metrics())),
-    );
+    let rows = BTreeSet::from_iter(rows.chain(answer_metrics()));
+    let list = String::from_iter(rows.into_iter().map(|[name, kind, labels, help]| {
+        if labels.is_empty() {
+            format!("- `{name}` ({kind}): {help}\n")
+        } else {
+            format!("- `{name}{{{labels}}}` ({kind}): {help}\n")
+        }
+    }));
     assert_current(
         "reference/metrics.md",
         "Metrics",
-        &format!("{introduction}\n\n{table}"),
+        &format!("{introduction}\n\n{list}"),
     );
 }
 
-/// The code has no description of an event, so each row keeps the meaning that is written on the
+/// The code has no description of an event, so each line keeps the meaning that is written on the
 /// page.
 #[test]
 fn the_list_of_log_events_is_current() {
@@ -159,26 +163,25 @@ fn the_list_of_log_events_is_current() {
     assert!(events.len() > 50, "only {} events found", events.len());
 
     let page = read("docs/reference/log-events.md");
-    let written = find_all(r"(?m)^\| `([a-z._]+)` \| (.+) \|$", &page);
+    let written = find_all(r"(?m)^- `([a-z._]+)`: (.+)$", &page);
     let meanings =
         BTreeMap::from_iter(written.into_iter().map(|[event, meaning]| (event, meaning)));
     let missing = Vec::from_iter(events.iter().filter(|event| !meanings.contains_key(*event)));
     assert!(
         missing.is_empty(),
-        "add a row to docs/reference/log-events.md for {missing:?}"
+        "add a line to docs/reference/log-events.md for {missing:?}"
     );
 
     let introduction = "Most [log lines](../operations/monitoring.md#logs) have one of these names \
          in the field `event`.";
-    let table = table(
-        ["Event", "Meaning"],
+    let list = String::from_iter(
         events
             .iter()
-            .map(|it| [format!("`{it}`"), meanings[it].to_owned()]),
+            .map(|it| format!("- `{it}`: {}\n", meanings[it])),
     );
     assert_current(
         "reference/log-events.md",
         "Log events",
-        &format!("{introduction}\n\n{table}"),
+        &format!("{introduction}\n\n{list}"),
     );
 }
