@@ -1,4 +1,4 @@
-//! The directory of `init` and the bundles of release 794716e1: see `tests/released/README.md`.
+//! The directory of `init` and the bundles of the releases: see `tests/released/README.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,16 +17,19 @@ const INIT: &str = "pointsman init database --offline --system postgres --name s
 const SITES: [&str; 3] = ["fra1", "nyc1", "lon1"];
 const DATABASE_HOSTS: [&str; 2] = ["127.0.38.31", "127.0.38.32"];
 
-fn archive() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/794716e1/init.tar.gz")
+const RELEASES: [&str; 2] = ["794716e1", NEWEST];
+const NEWEST: &str = "0.4.0";
+
+fn archive(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}/init.tar.gz"))
 }
 
-/// A copy of the sample, with the directory `init`.
-fn unpack() -> Scratch {
+/// A copy of a release's sample, with the directory `init`.
+fn unpack(release: &str) -> Scratch {
     let scratch = Scratch::new("released-init");
     succeed(
         scratch.path(),
-        &format!("tar xzf '{}'", archive().display()),
+        &format!("tar xzf '{}'", archive(release).display()),
     );
     scratch
 }
@@ -45,13 +48,13 @@ fn days_later(at: &Path, days: i64) -> String {
     )
 }
 
-/// Makes the sample with the binary under test.
+/// Makes the newest sample with the binary under test.
 fn record() {
     let scratch = Scratch::new("released-init");
     succeed(scratch.path(), INIT);
     succeed(
         scratch.path(),
-        &format!("tar czf '{}' init", archive().display()),
+        &format!("tar czf '{}' init", archive(NEWEST).display()),
     );
 }
 
@@ -61,20 +64,38 @@ fn the_directory_is_still_valid_and_passes_its_scenarios() {
         record();
     }
 
-    let scratch = unpack();
-    let at = &scratch.path().join("init");
-    let clock = days_later(at, 1);
+    for release in RELEASES {
+        let scratch = unpack(release);
+        let at = &scratch.path().join("init");
+        let clock = days_later(at, 1);
 
-    succeed(at, &format!("{clock} pointsman check pointsman.yaml"));
-    succeed(
-        at,
-        &format!("{clock} pointsman test scenarios.yaml --config pointsman.yaml"),
-    );
+        succeed(at, &format!("{clock} pointsman check pointsman.yaml"));
+        succeed(
+            at,
+            &format!("{clock} pointsman test scenarios.yaml --config pointsman.yaml"),
+        );
+    }
+}
+
+#[test]
+fn bundle_changes_no_file_of_the_newest_release() {
+    let scratch = unpack(NEWEST);
+    let at = &scratch.path().join("init");
+    let hosts = Vec::from_iter(SITES.into_iter().chain(DATABASE_HOSTS));
+    let released = Vec::from_iter(hosts.iter().map(|host| bundle(at, host)));
+
+    succeed(at, &format!("{} pointsman bundle", days_later(at, 1)));
+    for (host, released) in hosts.iter().zip(&released) {
+        let Bundle { manifest, contents } = bundle(at, host);
+        assert_eq!(manifest.installation, released.manifest.installation);
+        assert!(released.manifest.revision.is_some(), "{host}");
+        assert!(contents == released.contents, "{host}");
+    }
 }
 
 #[test]
 fn bundle_keeps_the_secrets_and_renews_expired_certificates_under_the_same_cas() {
-    let scratch = unpack();
+    let scratch = unpack("794716e1");
     let at = &scratch.path().join("init");
     let hosts = Vec::from_iter(SITES.into_iter().chain(DATABASE_HOSTS));
     let released = Vec::from_iter(hosts.iter().map(|host| bundle(at, host)));
@@ -118,13 +139,12 @@ fn bundle_keeps_the_secrets_and_renews_expired_certificates_under_the_same_cas()
 
 /// `install --dry-run` runs in namespaces in which it finds an empty host. It only asks etcd for its
 /// version, and Debian 12's is too old for guards.
-#[test]
-fn install_still_accepts_the_bundles() {
+fn assert_install_accepts_the_bundles(release: &str) {
     const EMPTY_HOST: &str = "
         ip link set lo up && mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /var/lib &&
         mkdir -p /run/systemd/system && echo '#!/bin/sh' > /run/etcd &&
         echo 'echo etcd Version: 3.5.21' >> /run/etcd && chmod +x /run/etcd && \"$@\"";
-    let scratch = unpack();
+    let scratch = unpack(release);
     let at = &scratch.path().join("init");
     fs::write(scratch.path().join("empty-host.sh"), EMPTY_HOST).unwrap();
     let clock = days_later(at, 1);
@@ -150,5 +170,12 @@ fn install_still_accepts_the_bundles() {
     for host in DATABASE_HOSTS {
         let output = install(host);
         assert!(output.err.contains(&format!("{host}:5432")), "{output}");
+    }
+}
+
+#[test]
+fn install_still_accepts_the_bundles() {
+    for release in RELEASES {
+        assert_install_accepts_the_bundles(release);
     }
 }

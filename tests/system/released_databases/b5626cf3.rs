@@ -16,7 +16,7 @@ use crate::common::systemd::Systemd;
 use crate::common::{PATIENCE, copy_directory, until};
 
 const RELEASE: Release = Release {
-    commit: "b5626cf3",
+    name: "b5626cf3",
     network: "127.0.37",
 };
 const GUARD: &str = "pointsman-test-guard.service";

@@ -26,7 +26,7 @@ const BLOG: [&str; 2] = ["192.0.2.31", "192.0.2.33"];
 const DECLARED: [&str; 2] = ["192.0.2.41", "192.0.2.42"];
 
 const RELEASE: Release = Release {
-    commit: "c53c162f",
+    name: "c53c162f",
     network: "127.0.35",
 };
 

@@ -15,7 +15,7 @@ use crate::transfer::world::write_key;
 use crate::updates::nsupdate;
 
 const RELEASE: Release = Release {
-    commit: "fe94a44",
+    name: "fe94a44",
     network: "127.0.34",
 };
 

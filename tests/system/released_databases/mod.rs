@@ -7,9 +7,11 @@ mod c53c162f;
 mod fe94a44;
 mod mixed;
 mod mixed_sites;
+mod open_incident;
 mod r3c1bba51;
 mod r794716e1;
 mod sample;
+mod v0_4_0;
 
 use std::process::Command;
 

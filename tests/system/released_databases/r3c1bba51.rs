@@ -19,7 +19,7 @@ use crate::common::{PATIENCE, until};
 use crate::dnssec::resolvers::resolve;
 
 const RELEASE: Release = Release {
-    commit: "3c1bba51",
+    name: "3c1bba51",
     network: "127.0.36",
 };
 const POOL_PORT: u16 = 11_010;

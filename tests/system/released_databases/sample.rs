@@ -51,7 +51,8 @@ pub enum Store {
 
 #[derive(Clone, Copy)]
 pub struct Release {
-    pub commit: &'static str,
+    /// The name of its folder: its commit, or its version.
+    pub name: &'static str,
     /// The first three octets of the servers' addresses. Stored plans contain the addresses, so
     /// they cannot vary.
     pub network: &'static str,
@@ -61,7 +62,7 @@ impl Release {
     pub fn folder(self) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests/released")
-            .join(self.commit)
+            .join(self.name)
     }
 
     fn address(self, store: Store) -> String {
