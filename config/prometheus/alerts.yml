@@ -117,7 +117,7 @@ groups:
       # they often recover later than the region, when Alertmanager no longer hides them.
       - record: pointsman:region_outage:info
         expr: group by (region) (max_over_time(ALERTS{alertname="PointsmanRegionNotHealthy", alertstate="firing"}[5m]))
-      ## No failover can help. Alertmanager sends this alert instead of those about single services and stalled workflows. Look for a cause
+      ## No failover can help. This alert replaces those about stalled workflows, and about services without a team. Look for a cause
       ## that the regions share, such as a deployment, a certificate or a changed check, and repair one region. If a working region is
       ## drained, run `pointsman region release us-east --reason "eu-west is down"`.
       - alert: PointsmanTotalOutage
@@ -284,7 +284,7 @@ groups:
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpooladdressesunknown"
       ## Too few regions pass their checks, so [`serve_at_least`](../how-to/steer-by-load.md) has re-admitted this one. Request a real page
       ## from the region. If that works, repair the health endpoint. If it fails, keep clients away with
-      ## `pointsman region hold eu-west --expires 2h --reason "broken"`.
+      ## `pointsman region hold eu-west --expires 2h --reason "broken"`. Another failing region may then get them.
       - alert: PointsmanFloorInUse
         expr: pointsman_region_readmitted_services > 0 unless on (instance, region) pointsman:region_outvoted:info
         labels: {severity: critical}
@@ -294,7 +294,7 @@ groups:
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanfloorinuse"
       ## Add capacity, or [dial](../how-to/move-traffic.md#move-one-service) some clients elsewhere. **Do not drain the region,** because
       ## all its clients would move at once. If you expected clients to [spill](../how-to/steer-by-load.md#spill-clients-of-a-full-region),
-      ## look for what prevents it: a dial, a `geo` rule, a forced region or a stale load.
+      ## look for a service without `spill`, a dial, a `geo` rule, a forced region or a stale load.
       - alert: PointsmanRegionOverloaded
         expr: pointsman_region_utilisation_ratio > 1
         for: 5m
@@ -430,7 +430,7 @@ groups:
       ## The trigger's delay is over, but no execution is running. Confirm the outage at a second site. Then remove the
       ## [cause](troubleshooting.md#a-failover-did-not-start) that `status` names, or run the command that it prints. For a database, run
       ## [`pointsman failover`](../how-to/switch-over.md#fail-over) if the primary is lost, and `pointsman switchover` if it works. While
-      ## etcd is down, these commands cannot move a primary: see [PointsmanNoSiteLeads](#pointsmannositeleads).
+      ## [etcd is down](#pointsmannositeleads), these commands cannot move a primary, and you must **repeat a `dial` at every site**.
       - alert: PointsmanFailoverStalled
         expr: (max by (workflow, region) (pointsman_failover_stalled unless on (instance, region) pointsman:region_outvoted:info) == 1)
           * on (workflow) group_left (team) pointsman:workflow_team:info
@@ -755,8 +755,8 @@ groups:
           description: "Run `pointsman status` for the state of the old primary, and `pointsman workflow report` for the outage."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasefailedover"
       ## The old primary is reachable again, and has commits that the new primary lacks. `pointsman workflow report` shows how many. [Read
-      ## the saved commits](../how-to/fail-back.md#read-saved-commits), and apply those that you need. If no rejoin has saved them, **do so
-      ## before you change the old primary's data**. The alert ends after an hour, whatever you do.
+      ## the saved commits](../how-to/fail-back.md#read-saved-commits), and apply those that you need. If no rejoin has saved them, **save
+      ## them before you change the old primary's data**. The alert ends after an hour, whatever you do.
       - alert: PointsmanDatabaseCommitsLost
         expr: (time() - max by (cluster) (pointsman_database_loss_timestamp_seconds > 0) < 3600)
           * on (cluster) group_left (team) pointsman:cluster_team:info
@@ -791,9 +791,9 @@ groups:
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclientsmisdirected"
       ## Its database may have no primary meanwhile. `pointsman workflow show` says who can write and why the execution waits, and prints
-      ## the commands that [continue it](../how-to/switch-over.md#approve-a-failover). If it asks for approval and you accept the stated loss, run
-      ## `pointsman failover` or `workflow approve`. **First stop an old primary that may still accept writes.** After a failed stage, fix
-      ## the cause, and run `workflow retry`. If a stage's outcome is unknown, inspect its target, and run `workflow resolve`.
+      ## the commands that [continue it](../how-to/switch-over.md#approve-a-failover). If it asks for approval and you accept the
+      ## stated risks, run the printed `workflow approve`. **First stop an old primary that may still accept writes.** After a failed
+      ## stage, fix the cause, and run `workflow retry`. If a stage's outcome is unknown, inspect its target, and run `workflow resolve`.
       ## `workflow resume` ends an operator's pause.
       - alert: PointsmanWorkflowPaused
         expr: (max by (workflow) (pointsman_executions{state="paused"}) > 0)
@@ -805,7 +805,7 @@ groups:
           description: "Run `pointsman workflow show {{ $labels.workflow }}` for the reason and the possible commands."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanworkflowpaused"
       ## A safety check or a cooldown prevents the start, and `pointsman workflow list` gives the reason. Remove the
-      ## [cause](troubleshooting.md#a-failover-did-not-start), or start the move yourself with `pointsman failover` or the printed command.
+      ## [cause](troubleshooting.md#a-failover-did-not-start), or run the printed command.
       ## Read what an [`--even-if-…` flag](../how-to/move-traffic.md#safety-checks) overrides before you use it.
       - alert: PointsmanWorkflowBlocked
         expr: (max by (workflow) (pointsman_trigger{state="blocked"} unless on (instance) pointsman:region_outvoted:info) == 1)
