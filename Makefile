@@ -190,6 +190,9 @@ manual:
 	  printf '\n%s\n' '[Changelog](CHANGELOG.md)' '[Report a vulnerability](SECURITY.md)' '[Contents](docs/SUMMARY.md)'; \
 	} >$(BOOK)/src/SUMMARY.md
 	$(MDBOOK)/bin/mdbook build $(BOOK) --dest-dir $(abspath $(TARGET_DIR))/manual
+# mdBook copies the first page here, where its relative links would be broken.
+	echo '<!DOCTYPE html><title>Pointsman</title><meta http-equiv="refresh" content="0; url=docs/README.html">' \
+	    >$(TARGET_DIR)/manual/index.html
 
 deny:
 	cargo deny --locked check bans licenses sources
