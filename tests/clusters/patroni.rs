@@ -42,6 +42,12 @@ fn replicas_that_answer_200_without_a_primary_are_not_trusted() {
 #[test]
 fn a_primary_that_is_cut_off_is_replaced_and_comes_back_as_a_replica() {
     let scene = scene("patroni-cut");
+
+    // A member that is still copying the primary would hang for minutes once that is cut off.
+    for host in 0..3 {
+        scene.until_region(host, "healthy");
+    }
+
     let first = primary(&scene.net, 3).unwrap();
     scene.cut_off(first);
     scene.until_region(first, "no_quorum");

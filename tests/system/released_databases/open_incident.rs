@@ -1,6 +1,8 @@
 //! Samples that a release has made while the primary was down and its incident was open, and the
 //! steps that made them.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::sample::{Release, Sample, Store, is_recording};
@@ -186,6 +188,29 @@ impl Site {
                 || self.channel.messages().concat().contains(CAUSE_OF_STOP)
         });
     }
+}
+
+/// The values of these keys in etcd, once a guarded primary runs and all of them exist.
+pub fn values_with_a_guard(release: Release, keys: &[&str]) -> BTreeMap<String, String> {
+    let mut site = Site::prepare(release, Store::Etcd);
+    site.sample.start_etcd(None);
+    site.servers[0].shut_down();
+
+    let _alone = Systemd::turn();
+    let _guard = site.start_guard();
+    site.sample.daemon.start();
+
+    let mut values = BTreeMap::new();
+    for key in keys {
+        until(key, PATIENCE, || {
+            let path = format!("/pointsman/{key}");
+            let value = site.sample.etcdctl(&["get", "--print-value-only", &path]);
+            values.insert((*key).to_owned(), value.trim().to_owned());
+            !value.is_empty()
+        });
+    }
+
+    values
 }
 
 pub fn opens_whole(release: Release, store: Store) {
