@@ -64,7 +64,9 @@ fn only_the_upgrade_page_and_the_changelog_mention_earlier_releases() {
 
 #[test]
 fn each_page_is_in_one_table_of_contents() {
-    let (users, developers) = (read("docs/SUMMARY.md"), read("docs/development/README.md"));
+    let users = read("docs/SUMMARY.md");
+    let developers = read("docs/development/README.md");
+
     let mut missing = Vec::from_iter(pages().into_keys());
     missing.retain(|path| {
         let (contents, name) = match path.strip_prefix("docs/development/") {

@@ -238,7 +238,7 @@ pub fn replay_transcript(release: Release) {
         let daemon = &site.sample.daemon;
         let status = daemon.get("/v1/status");
         status["sites"][0]["anycast"] == "serving"
-            && status["groups"][0]["standing"].is_string()
+            && status["groups"][0]["standing"] == "no_quorum"
             && status["protection"][0]["protected"] == false
             && status["readiness"].is_array()
             && daemon.metric("pointsman_store_quota_bytes").is_some()

@@ -1286,7 +1286,7 @@ workflows:                      # default: none
       token: {credential: start-failover}    # required; a secret, sent as a bearer token
   - file: workflows/make-room.yaml
     name: make-room             # lets many entries use one file; default: the name in the file
-    when:                       # the other kind of trigger (docs/how-to/move-traffic.md). Its workflow must move
+    when:                       # the other trigger (docs/how-to/move-traffic.md). Its workflow must move
                                 # neither a primary nor clients, and takes no `activate` or `deactivate`
       region: eu-west           # required; a region that has to follow a new primary: `${activate}`
       returns: petstore-db      # required; the database. The trigger fires once for each promotion, when the
