@@ -214,6 +214,7 @@ SHIPPED_FILES = [
 
 TESTS = [
     Rule("tests/cases/* tests/cases.rs", "cases oversight returns"),
+    Rule("tests/pages/*", "manual simulate"),
     Rule("tests/promotions/*", "promotions"),
     # These only list the modules, which have files of their own.
     Rule("tests/clusters/main.rs", "etcd_status"),
