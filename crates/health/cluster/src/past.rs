@@ -127,11 +127,21 @@ impl Past {
         local: &[usize],
         span: &str,
     ) -> (Standing, String) {
-        self.mark_cut_off(region, case.now);
-
         let description =
             format!("requests that need a quorum have failed through its voters for {span}");
-        standing_of_isolated_region(case, local, &description)
+        self.standing_when_cut_off(case, region, local, &description)
+    }
+
+    /// The standing of a region that is already proven to be cut off from a working group.
+    pub(super) fn standing_when_cut_off(
+        &mut self,
+        case: &Case<'_>,
+        region: RegionId,
+        local: &[usize],
+        description: &str,
+    ) -> (Standing, String) {
+        self.mark_cut_off(region, case.now);
+        standing_of_isolated_region(case, local, description)
     }
 
     /// Records that a region is in the group. If the region was out for longer than

@@ -25,7 +25,12 @@ pub(super) fn judge(
             .map(|answer| answer.position);
 
         let standing = if let Some(span) = history.probes.members_failing_for(case, answering) {
-            past.standing_with_failing_probes(case, region, &local, &span)
+            // The failures have proved the loss, so no further time passes once the members have
+            // noticed it. Their own report is the better reason.
+            match describe_departure(case, &local, membership) {
+                Some(description) => past.standing_when_cut_off(case, region, &local, &description),
+                None => past.standing_with_failing_probes(case, region, &local, &span),
+            }
         } else if let Some(member) = most_advanced(membership, &local) {
             past.mark_in_group(case, region, membership.log_end());
             standing_in_membership(past, region, member, group)
@@ -85,19 +90,31 @@ fn standing_outside_membership(
     local: &[usize],
     membership: &Membership<'_>,
 ) -> (Standing, String) {
-    let mut answers = case.answers_of(local, Facts::as_component).peekable();
-    if answers.peek().is_none() {
+    if case.answers_of(local, Facts::as_component).next().is_none() {
         return standing_without_reports(case, local);
     }
 
-    if answers.any(|answer| answer.facts.view.is_none()) {
-        let description = format!(
-            "its members are not in membership {}",
-            membership.view.number
-        );
+    if let Some(description) = describe_departure(case, local, membership) {
         return past.standing_out_of_group(case, region, local, &description);
     }
 
     let reason = "its members answer for another membership; the group is still working";
     (Standing::Unknown, reason.to_owned())
+}
+
+/// Says that a region has left `membership`. `None` if one of its members `local` is still in it,
+/// or if none of them reports that it cannot commit.
+fn describe_departure(
+    case: &Case<'_>,
+    local: &[usize],
+    membership: &Membership<'_>,
+) -> Option<String> {
+    let is_inside = local.iter().any(|member| membership.contains(*member));
+    let mut answers = case.answers_of(local, Facts::as_component);
+    if is_inside || answers.all(|answer| answer.facts.view.is_some()) {
+        return None;
+    }
+
+    let number = membership.view.number;
+    Some(format!("its members are not in membership {number}"))
 }

@@ -271,6 +271,22 @@ fn only_the_region_that_is_cut_off_is_lost() {
 }
 
 #[test]
+fn a_region_whose_probes_failed_first_stays_lost_and_gets_its_members_reason() {
+    let mut bench = Bench::new(&[0, 1, 2], false, 0);
+    bench.round("333");
+
+    bench.read = Some((0, LinearizableResult::Hung));
+    while bench.round("o22").regions[&RegionId(0)].0 != Standing::NoQuorum {
+        assert!(bench.now < Mono(130 * SECOND));
+    }
+
+    let judgement = bench.round("c22");
+    let (standing, reason) = &judgement.regions[&RegionId(0)];
+    assert_eq!(*standing, Standing::NoQuorum);
+    assert!(reason.contains("not in membership 8"), "{reason}");
+}
+
+#[test]
 fn a_group_that_refuses_writes_is_read_only() {
     let mut bench = well(3);
     let facts = |n: u64, read_only| {
