@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::daemon::tested;
 use super::postgres::{Postgres, command, give_away};
-use super::program::print_log;
+use super::program::{kill_all_in, print_log};
 use super::{Program, ports, until};
 
 /// The privileges that the manual asks for.
@@ -212,24 +212,12 @@ impl DatabaseHost {
     }
 }
 
-fn is_pg_ctl_running(data: &Path) -> bool {
-    let arguments = format!("/pg_ctl\0-D\0{}\0", data.display());
-    fs::read_dir("/proc").unwrap().flatten().any(|process| {
-        fs::read_to_string(process.path().join("cmdline")).is_ok_and(|it| it.contains(&arguments))
-    })
-}
-
 impl Drop for DatabaseHost {
     fn drop(&mut self) {
         self.stop_agent();
 
         // The agent may have left a `pg_ctl start` behind, whose server would outlive the test.
-        for _ in 0..100 {
-            if !is_pg_ctl_running(&self.data) {
-                break;
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        kill_all_in(&self.directory);
 
         for data in self.kept().iter().chain([&self.data]) {
             self.control(data, &["stop", "-m", "immediate"]);

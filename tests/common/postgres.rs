@@ -18,6 +18,7 @@ use rustix::process::Signal;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use super::net::Host;
+use super::program::kill_all_in;
 use super::{
     PATIENCE, Program, Scratch, copy_directory, find, now, ports, shared, until, until_async,
 };
@@ -577,8 +578,11 @@ impl Postgres {
 impl Drop for Postgres {
     fn drop(&mut self) {
         self.block_promotion(false);
-        self.kill();
-        // A server that another program has started may have been killed too.
+        self.program = None;
+
+        // An agent may have started the server again. All of a server's processes work in its data
+        // directory.
+        kill_all_in(&self.data);
         remove_shared_memory(&self.data);
     }
 }

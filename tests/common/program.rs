@@ -211,6 +211,34 @@ pub fn send(pid: Pid, signal: Signal) -> rustix::io::Result<()> {
     kill_process(pid, signal)
 }
 
+/// Kills every process whose working directory is `directory`, whoever has started it, and waits
+/// until none is left. A child inherits that directory, so it is found even before it has a command
+/// line of its own.
+pub fn kill_all_in(directory: &Path) {
+    let Ok(directory) = directory.canonicalize() else {
+        return;
+    };
+
+    let what = format!("the processes in {} to end", directory.display());
+    until(&what, Duration::from_secs(30), || {
+        let processes = processes_in(&directory);
+        for pid in &processes {
+            let _ = send(*pid, Signal::KILL);
+        }
+        processes.is_empty()
+    });
+}
+
+fn processes_in(directory: &Path) -> Vec<Pid> {
+    let entries = std::fs::read_dir("/proc").unwrap().flatten();
+    entries
+        .filter(|entry| {
+            std::fs::read_link(entry.path().join("cwd")).is_ok_and(|it| it == directory)
+        })
+        .filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
+        .collect()
+}
+
 fn started() -> Vec<Arc<Process>> {
     lock(&STARTED).iter().filter_map(Weak::upgrade).collect()
 }
