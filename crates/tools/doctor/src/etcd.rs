@@ -62,8 +62,9 @@ fn site_at(setup: &Setup, census: &EtcdCensus, url: &str) -> Option<Part> {
 fn fix(fault: &MembershipFault) -> String {
     match fault {
         MembershipFault::Down { .. } => {
-            "start that member, or open its port to this site; without it, etcd may not survive \
-             the loss of a region. If a witness was replaced, run `pointsman install` at another site"
+            "start that member, or open its port to this site, and its peer port (2480 with bundles) \
+             to the other members; without it, etcd may not survive the loss of a region. If a \
+             witness was replaced, run `pointsman install` at another site"
                 .to_owned()
         }
         MembershipFault::NoMember { .. } => "add a member there; with bundles, run `pointsman \

@@ -85,7 +85,8 @@ fn of_workflows(rehearsals: &Rehearsals) -> impl Iterator<Item = Diagnosis> {
                 Kind::NeedsApproval,
                 "make sure that `channels` or an alert pages somebody. To promote unattended, run \
                  `pointsman guard` at the database servers; new guards count within a minute. If they \
-                 run already, `pointsman doctor` on those hosts shows what they wait for",
+                 run already, `pointsman doctor` on those hosts shows what they wait for; with bundles, \
+                 they need the ports 8443 and 2479 of the sites",
             ),
             Survival::Unknown => (Note, Kind::NotChecked, repair),
             Survival::Fails if rehearsal.by_design && rehearsal.lost.writer_of.is_some() => {
