@@ -9,10 +9,12 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from dataclasses import dataclass
 from http.client import HTTPException
 
+import manual
 import network
 from commands import expect, until
 from faults import signal_writer, web_server_failing, writer_cut_off
 from guards import GUARD, keys_in_etcd, signal_command, until_guarded, without_automation
+from hosts import Host
 from installation import UNITS
 from lab import Lab
 from layouts import WRITER
@@ -60,6 +62,13 @@ def database_port_blocked(lab: Lab) -> AbstractContextManager[None]:
     """The guard still reaches etcd, and the job on the writer's host still commits."""
     port = lab.system.session.port
     return network.dropped(f"to {WRITER.address} dport {port}", f"from {WRITER.address} sport {port}")
+
+
+def allow_longer_loss(workstation: Host, directory: str) -> None:
+    """The guard reports the job's commits behind the blocked port. With the default limit, the failover would ask."""
+    path = f"{directory}/pointsman.yaml"
+    limit = "maximum_lag_time_on_failover: 60s\n      failover_after:"
+    workstation.write(path, manual.edited(workstation.read(path), {"failover_after:": limit}))
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,7 @@ import upgrades
 import witness
 from application import Health
 from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site, powered_off
-from guard_steps import Interruption
+from guard_steps import Interruption, allow_longer_loss
 from installation import Adaptation
 from judge import Flag, Outcome
 from lab import Lab
@@ -273,6 +273,7 @@ def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
         f"{WRITER_IS_SILENT}|{GUARD_HAS_STOPPED}",
         layouts=(Layout.ONE_SITE,),
         after=(interruption.during_restart, interruption.during_shutdown),
+        adapt=allow_longer_loss,
     )
 
 
