@@ -70,6 +70,8 @@ def client_certificate_required(lab: Lab) -> Iterator[None]:
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=site.path(certificate))
     tls.load_cert_chain(site.path(certificate), site.path(key))
     tls.verify_mode = ssl.CERT_REQUIRED
+    # Strict verification refuses a CA without the extension keyUsage.
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
     tls.verify_flags |= X509_V_FLAG_NO_CHECK_TIME
     serve_http(server, TLS_PORT, lambda _path, _body, _client: True, tls)
 
